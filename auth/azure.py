@@ -155,7 +155,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the tid or iss claim names another tenant")
     groups = claims.groups(wanted, jwt_claims) or ()
     metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
-    known = {_GROUPS: " ".join(one for one in groups if one.lower() in _lower(role.bound_group_ids))}
+    known = {_GROUPS: " ".join(group for group in groups if group.lower() in _lower(role.bound_group_ids))}
     if role.bound_locations:
         metadata["location"] = await _located(ctx, view, config, metadata)
     _check(role, metadata | known)
@@ -170,10 +170,10 @@ def _resource(said: Mapping[str, Any]) -> Mapping[str, str]:
     A system-assigned identity has its machine in xms_mirid. A user-assigned identity has itself there, and the machine
     in xms_az_rid.
     """
-    found = _RESOURCE.fullmatch(str(said.get("xms_az_rid") or said.get("xms_mirid") or ""))
-    if found is None:
+    match = _RESOURCE.fullmatch(str(said.get("xms_az_rid") or said.get("xms_mirid") or ""))
+    if match is None:
         return {}
-    subscription, group, kind, name = (part.lower() for part in found.groups())
+    subscription, group, kind, name = (part.lower() for part in match.groups())
     return {"subscription_id": subscription, "resource_group_name": group, "resource_type": kind, "resource_name": name}
 
 
@@ -208,10 +208,10 @@ def access_token(config: Config) -> str:
         }
     )
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
-    found = fetch_json("Azure", config.token_url, "", body, form).get("access_token")
-    if not isinstance(found, str):
+    token = fetch_json("Azure", config.token_url, "", body, form).get("access_token")
+    if not isinstance(token, str):
         raise Unavailable("Azure returned no access token for client_id")
-    return found
+    return token
 
 
 def location(place: str, token: str) -> str:
@@ -253,7 +253,7 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
 
 def _lower(ids: Iterable[str]) -> set[str]:
     """Convert IDs and names to lower case, because Azure compares them case-insensitively."""
-    return {one.lower() for one in ids}
+    return {identifier.lower() for identifier in ids}
 
 
 def _check_role(role: Role) -> Sequence[str]:

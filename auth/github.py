@@ -121,16 +121,16 @@ class GithubMethod:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _SETTINGS.load(view)
     check_network(ctx, config.params)
-    found = await ctx.compute(member, config.base_url, config.organization_id, ctx.data["token"])
-    if found is None:
+    membership = await ctx.compute(member, config.base_url, config.organization_id, ctx.data["token"])
+    if membership is None:
         raise LoginRejected("GitHub rejected the token")
-    if not found.login:
+    if not membership.login:
         raise LoginRejected("the token's owner is not in the organization, or the token lacks the read:org scope")
-    path, seen = f"seen/{found.login.lower()}", Entry(groups=found.teams)
+    path, seen = f"seen/{membership.login.lower()}", Entry(groups=membership.teams)
     if await load(view, path) != seen:
         view.put(path, msgspec.msgpack.encode(seen))
-    login = await _login_of(view, config, found)
-    return msgspec.structs.replace(login, other_aliases=await _record_name(view, found))
+    login = await _login_of(view, config, membership)
+    return msgspec.structs.replace(login, other_aliases=await _record_name(view, membership))
 
 
 async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
@@ -148,7 +148,10 @@ async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
 async def _login_of(view: StorageView, config: Config, found: Member) -> Login:
     own = [await load(view, f"teams/{team}") for team in ("default", *found.teams) if "/" not in team]
     own.append(await load(view, f"users/{found.login.lower()}"))
-    policies = {*config.params.token_policies, *(policy for one in own if one is not None for policy in one.policies)}
+    policies = {
+        *config.params.token_policies,
+        *(policy for mapping in own if mapping is not None for policy in mapping.policies),
+    }
     said = {"username": found.login, "org": config.organization}
     login = config.params.login(found.login, display_name=found.login, metadata=said)
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=found.teams)
@@ -163,26 +166,30 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
     if who is None:
         return None
     try:
-        if not any(one["id"] == organization for one in _listed(f"{base_url}/user/orgs", token)):
+        if not any(user_team["id"] == organization for user_team in _listed(f"{base_url}/user/orgs", token)):
             return Member("", ())
-        teams = [one for one in _listed(f"{base_url}/user/teams", token) if one["organization"]["id"] == organization]
+        teams = [
+            user_team
+            for user_team in _listed(f"{base_url}/user/teams", token)
+            if user_team["organization"]["id"] == organization
+        ]
         spelled = [str(team[key]) for team in teams for key in ("name", "slug")]
-        names = {one for name in spelled for one in (name.lower(), name)}
+        names = {user_team for name in spelled for user_team in (name.lower(), name)}
         return Member(str(who["login"]), tuple(sorted(names)), int(who["id"]))
     except (KeyError, TypeError, ValueError):
         raise Unavailable(f"{_WHO} returned an unexpected response: check base_url") from None
 
 
 def _listed(url: str, token: str) -> Sequence[Any]:
-    found: list[Any] = []
+    items: list[Any] = []
     for page in range(1, PAGES_MAX + 1):
         part = _get(f"{url}?per_page=100&page={page}", token)
         if part is None:
             return ()
-        found += part
+        items += part
         if len(part) < 100:
             break
-    return found
+    return items
 
 
 def _get(url: str, token: str) -> Any:
@@ -199,23 +206,23 @@ def _get(url: str, token: str) -> Any:
 
 def organization_id(base_url: str, name: str) -> int:
     """Look up an organization's ID, which survives a rename. Blocks. Raises InvalidArgument or Unavailable."""
-    found = _get(f"{base_url}/orgs/{quote(name)}", "")
-    if not isinstance(found, dict) or not isinstance(found.get("id"), int):
+    organization = _get(f"{base_url}/orgs/{quote(name)}", "")
+    if not isinstance(organization, dict) or not isinstance(organization.get("id"), int):
         raise InvalidArgument(
             "GitHub has no public organization with this name: set organization_id too", field="organization"
         )
-    return int(found["id"])
+    return int(organization["id"])
 
 
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     base_url = check_url(ctx.data["base_url"], "base_url").rstrip("/")
     name = ctx.data["organization"]
-    found = ctx.data["organization_id"]
-    if not found and before is not None and (before.organization, before.base_url) == (name, base_url):
-        found = before.organization_id
-    found = found or await ctx.compute(organization_id, base_url, name)
+    org_id = ctx.data["organization_id"]
+    if not org_id and before is not None and (before.organization, before.base_url) == (name, base_url):
+        org_id = before.organization_id
+    org_id = org_id or await ctx.compute(organization_id, base_url, name)
     params = (TokenParams() if before is None else before.params).changed(ctx.data)
-    return Config(organization=name, organization_id=found, base_url=base_url, params=params)
+    return Config(organization=name, organization_id=org_id, base_url=base_url, params=params)
 
 
 def _shown(config: Config) -> dict[str, Any]:

@@ -158,7 +158,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     login = await _login_of(view, config, name, await record_groups(view, name, person))
     # The principal is canonical, unless the directory says that it is a second name of another principal.
     alias = person.alias.lower() if person.alias.lower() in person.names else name
-    others = tuple(one for one in person.names if one != alias)
+    others = tuple(other_name for other_name in person.names if other_name != alias)
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=account_facts(person))
 
 
@@ -176,10 +176,10 @@ async def _found(ctx: HandlerContext, view: StorageView, name: str) -> Person:
     known = await _GROUPS.find(view)
     if known is None:
         return Person(name, ())
-    found: Person | None = await ctx.compute(look_up, known.directory, name)
-    if found is None:
+    person: Person | None = await ctx.compute(look_up, known.directory, name)
+    if person is None:
         raise LoginRejected("the LDAP server in config/ldap has no user with this name")
-    return found
+    return person
 
 
 async def _login_of(view: StorageView, config: Config, name: str, groups: tuple[str, ...]) -> Login:
@@ -201,13 +201,13 @@ class TicketVerification(msgspec.Struct, frozen=True):
 
 def judged(token: bytes, keytab: bytes, service: str) -> TicketVerification:
     """Verify a SPNEGO token in a subprocess. Blocks. Raises Unavailable."""
-    asked = json.dumps({"token": token.hex(), "keytab": keytab.hex(), "service": service})
+    request = json.dumps({"token": token.hex(), "keytab": keytab.hex(), "service": service})
     command = [sys.executable, "-I", "-S", gssapi.__file__]
     try:
         with _AT_ONCE:
             ended = subprocess.run(  # noqa: S603  (our own program)
                 command,
-                input=asked,
+                input=request,
                 env={"KRB5_CONFIG": "/dev/null"},  # no KDC is contacted
                 capture_output=True,
                 text=True,
@@ -224,7 +224,7 @@ def judged(token: bytes, keytab: bytes, service: str) -> TicketVerification:
 
 def principals_in(keytab: bytes) -> Sequence[str]:
     """List the principals in a keytab (MIT format 2). Raises InvalidArgument."""
-    found, at = [], 2
+    principals, at = [], 2
     try:
         if keytab[:2] != b"\x05\x02":
             raise ValueError
@@ -237,15 +237,19 @@ def principals_in(keytab: bytes) -> Sequence[str]:
                     length = int.from_bytes(left[:2], "big")
                     texts.append(left[2 : 2 + length].decode())
                     left = left[2 + length :]
-                found.append(f"{'/'.join(texts[1:])}@{texts[0]}")
+                principals.append(f"{'/'.join(texts[1:])}@{texts[0]}")
     except ValueError:
         raise InvalidArgument("keytab is not a valid keytab: send the file in base64", field="keytab") from None
-    return found
+    return principals
 
 
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     account = ctx.data["service_account"]
-    held = [one for one in principals_in(ctx.data["keytab"]) if account in (one, one.rpartition("@")[0])]
+    held = [
+        principal
+        for principal in principals_in(ctx.data["keytab"])
+        if account in (principal, principal.rpartition("@")[0])
+    ]
     if not held:
         raise InvalidArgument("keytab contains no key for service_account", field="service_account")
     params = (TokenParams() if before is None else before.params).changed(ctx.data)

@@ -124,7 +124,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the JWT is malformed")
     if not config.disable_iss_validation and _issuer(token) != (config.issuer or _ISSUER):
         raise LoginRejected("the iss claim does not match the configured issuer")
-    found = await ctx.compute(
+    review_result = await ctx.compute(
         reviewed,
         config.kubernetes_host,
         config.kubernetes_ca_cert,
@@ -132,9 +132,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         token,
         role.audience,
     )
-    if found is None:
+    if review_result is None:
         raise LoginRejected("the API server rejected the token, or the token lacks the role's audience")
-    namespace, account, uid = found
+    namespace, account, uid = review_result
     metadata = {
         "role": name,
         "service_account_name": account,
@@ -187,13 +187,13 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     check_url(ctx.data["kubernetes_host"], "kubernetes_host")
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
-    given = {name: ctx.data[name] for name in _CONFIG if ctx.data[name] is not None}
-    return Config(**{**given, **{name: given[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}})
+    updates = {name: ctx.data[name] for name in _CONFIG if ctx.data[name] is not None}
+    return Config(**{**updates, **{name: updates[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}})
 
 
 def _shown(config: Config) -> dict[str, Any]:
-    found = {name: getattr(config, name) for name in _CONFIG if name != "token_reviewer_jwt"}
-    return {**found, "pem_keys": [], "token_reviewer_jwt_set": bool(config.token_reviewer_jwt)}
+    fields = {name: getattr(config, name) for name in _CONFIG if name != "token_reviewer_jwt"}
+    return {**fields, "pem_keys": [], "token_reviewer_jwt_set": bool(config.token_reviewer_jwt)}
 
 
 def _check_role(role: Role) -> Sequence[str]:

@@ -131,7 +131,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     alias, known = person.alias.lower() or name, account_facts(person)
     if alias in person.names:
         known[_USER_ENTRY] = alias
-    others = tuple(one for one in dict.fromkeys((person.alias, *person.names)) if one and one != alias)
+    others = tuple(
+        other_name for other_name in dict.fromkeys((person.alias, *person.names)) if other_name and other_name != alias
+    )
     login = await _login_of(view, config, name, await record_groups(view, name, person), known)
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=known)
 

@@ -194,15 +194,15 @@ ATTRIBUTE NAS-Identifier 32 string
 
 
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    given = {name: ctx.data[name] for name in _SERVER}
-    if not given["secret"]:
-        if before is None or before.server.host != given["host"]:
+    fields = {name: ctx.data[name] for name in _SERVER}
+    if not fields["secret"]:
+        if before is None or before.server.host != fields["host"]:
             raise InvalidArgument("secret is missing: send it whenever host changes", field="secret")
-        given["secret"] = before.server.secret  # an update of other parameters does not need the secret
+        fields["secret"] = before.server.secret  # an update of other parameters does not need the secret
     if "root" in ctx.data["unregistered_user_policies"]:
         raise InvalidArgument("an auth method cannot grant the root policy", field="unregistered_user_policies")
     params = (TokenParams() if before is None else before.params).changed(ctx.data)
-    return Config(server=Server(**given), unregistered=ctx.data["unregistered_user_policies"], params=params)
+    return Config(server=Server(**fields), unregistered=ctx.data["unregistered_user_policies"], params=params)
 
 
 def _stays(config: Config) -> dict[str, Any]:

@@ -98,9 +98,11 @@ class Results:
 @click.option("-state-mib", "--state-mib", default=64, show_default=True, help="Size of the snapshot's state.")
 @click.option("-snapshots", "--snapshots", default=3, show_default=True, help="How many snapshots are sent.")
 @click.option(
-    "-directory", "--directory", type=click.Path(file_okay=False, exists=True, path_type=Path),
+    "-directory",
+    "--directory",
+    type=click.Path(file_okay=False, exists=True, path_type=Path),
     help="The folder for the nodes' data. Default: the system's temporary folder.",
-)  # fmt: skip
+)
 @click.option("-format", "--format", "output", type=click.Choice(["table", "json"]), default="table", show_default=True)
 def consensus(directory: Path | None, output: str, **plan: Any) -> None:
     """Measure the consensus module: writes, reads, failover, and writes while a snapshot is sent.
@@ -142,9 +144,13 @@ def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Seque
         Target(f"{sequential.name}, p50, ms", sequential.p50_ms, 2.0, more_is_better=False),
         Target(f"{read.name}, per second", read.per_second, 50_000, more_is_better=True),
         Target("failover, median, s", statistics.median(failovers_s), 0.6, more_is_better=False),
-        Target("p95 of writes while a snapshot is sent : without", during.p95_ms / without.p95_ms, 2.0,
-               more_is_better=False),
-    ]  # fmt: skip
+        Target(
+            "p95 of writes while a snapshot is sent : without",
+            during.p95_ms / without.p95_ms,
+            2.0,
+            more_is_better=False,
+        ),
+    ]
 
 
 def steady(group: Group, plan: Plan) -> list[Figures]:

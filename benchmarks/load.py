@@ -143,9 +143,14 @@ class _Run:
         if self.in_flight:
             self._failures[NO_ANSWER] += self.in_flight
         return Done(
-            len(self._latencies), self._secrets, self._failures, wall_s, cpu_s, Histogram.of(self._latencies),
+            len(self._latencies),
+            self._secrets,
+            self._failures,
+            wall_s,
+            cpu_s,
+            Histogram.of(self._latencies),
             self._repeated,
-        )  # fmt: skip
+        )
 
     def _send(self, number: int, due_ns: int, call: Call) -> None:
         self._under_way[number][self._connections[number].send(call)] = due_ns, call

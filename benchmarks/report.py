@@ -8,9 +8,19 @@ from statistics import median
 from holdfast.benchmarks.record import Comparison, Series
 
 _COLUMNS = (
-    "workload", "server", "CPU µs", "without rest", "thread µs", "p50 ms", "p95 ms", "p99 ms", "per second", "failed",
-    "MiB", "client µs",
-)  # fmt: skip
+    "workload",
+    "server",
+    "CPU µs",
+    "without rest",
+    "thread µs",
+    "p50 ms",
+    "p95 ms",
+    "p99 ms",
+    "per second",
+    "failed",
+    "MiB",
+    "client µs",
+)
 
 
 def markdown(found: Comparison) -> str:

@@ -91,7 +91,7 @@ def start(text: str, folder: Path, nodes: int, environment: Mapping[str, str] = 
         raise ServerError(f"{spec.kind} needs a token in VAULT_TOKEN")
     return VaultHttp(
         spec.kind, spec.address, token, Path(ca_file) if ca_file else None, spec.pids, http1=spec.kind == "vault-http1"
-    )  # fmt: skip
+    )
 
 
 @click.command()
@@ -116,9 +116,11 @@ def start(text: str, folder: Path, nodes: int, environment: Mapping[str, str] = 
 @click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
 @click.option("--png", "png_file", type=click.Path(path_type=Path), help="Plot the results to this file.")
 @click.option(
-    "--targets", "targets_file", type=click.Path(path_type=Path, exists=True),
+    "--targets",
+    "targets_file",
+    type=click.Path(path_type=Path, exists=True),
     help="Check the results against the targets in this file, such as benchmarks/targets.yaml.",
-)  # fmt: skip
+)
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def run(
     names: Sequence[str],

@@ -91,9 +91,12 @@ _IDLE_S, _IDLE_CPU, _REST_S_MAX = 3, 0.15, 600
     "--loading", default=64, show_default=True, help="The number of concurrent writes while secrets are loaded."
 )
 @click.option(
-    "--batch", default=250, show_default=True, type=click.IntRange(1, 500),
+    "--batch",
+    default=250,
+    show_default=True,
+    type=click.IntRange(1, 500),
     help="The number of secrets per request while loading; 1 for ordinary writes.",
-)  # fmt: skip
+)
 @click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def scale(

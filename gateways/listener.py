@@ -277,9 +277,9 @@ def connections_max() -> int:
 def _bind(address: tuple[str, int]) -> list[socket.socket]:
     """Return listening sockets that no other process can share."""
     host, port = address
-    found = {(family, where) for family, _, _, _, where in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+    addresses = {(family, where) for family, _, _, _, where in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
     with contextlib.ExitStack() as undo:
-        sockets = [undo.enter_context(_listen(family, where)) for family, where in sorted(found)]
+        sockets = [undo.enter_context(_listen(family, where)) for family, where in sorted(addresses)]
         undo.pop_all()
     return sockets
 

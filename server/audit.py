@@ -61,7 +61,7 @@ class Auditing:
         self._calls = calls
         serve_member(calls, TEST_CALL, self._answer_test, runtime.on_fatal)
         self.devices = AuditDevices(
-            {made.type: made for made in (make() for make in DEVICE_TYPES)},
+            {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
             node_id=node_id,
             runtime=runtime,
             on_failure=metrics.audit_failure,

@@ -138,9 +138,12 @@ def renew_command(directory: Path, node_id: str, days: int | None) -> None:
 @cli.command()
 @click.option("--port", type=click.IntRange(1, 65535), default=None, help="The API port.  [default: a free port]")
 @click.option(
-    "--log-level", type=click.Choice(["debug", "info", "warning", "error"]), default="warning", show_default=True,
+    "--log-level",
+    type=click.Choice(["debug", "info", "warning", "error"]),
+    default="warning",
+    show_default=True,
     help="The level of the log on standard error.",
-)  # fmt: skip
+)
 @click.option("--root-token-id", default="", metavar="TOKEN", help="The root token to use instead of a random one.")
 @click.option(
     "--listen-address", default="", metavar="HOST:PORT", help="The API address to listen on, instead of --port."
@@ -170,9 +173,14 @@ def dev(port: int | None, log_level: str, root_token_id: str, listen_address: st
     "-dev-root-token-id", "--dev-root-token-id", "token", default="", metavar="TOKEN", help="With -dev: the root token."
 )
 @click.option(
-    "-dev-listen-address", "--dev-listen-address", "address", default=DEV_ADDRESS, metavar="HOST:PORT",
-    show_default=True, help="With -dev: the API address to listen on.",
-)  # fmt: skip
+    "-dev-listen-address",
+    "--dev-listen-address",
+    "address",
+    default=DEV_ADDRESS,
+    metavar="HOST:PORT",
+    show_default=True,
+    help="With -dev: the API address to listen on.",
+)
 @click.option(
     "-config", "--config", type=_CONFIG, metavar="FILE", help="The node's configuration: node.yaml, or a vault.hcl."
 )

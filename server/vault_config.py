@@ -254,11 +254,13 @@ def _seal(reader: _Reader, seals: list[_Block]) -> dict[str, Any] | None:
         if kind not in _SEALS:
             reader.refuse(seal.at, f"seal.{kind}: the supported seals are {', '.join(_SEALS)} and key shares")
             continue
-        given = reader.settings(seal, *_SEALS[kind], *_CREDENTIALS[kind], "name")
-        name = str(given.get("name", kind))
-        credentials = {ours: given[theirs] for theirs, ours in _CREDENTIALS[kind].items() if theirs in given}
+        settings = reader.settings(seal, *_SEALS[kind], *_CREDENTIALS[kind], "name")
+        name = str(settings.get("name", kind))
+        credentials = {ours: settings[theirs] for theirs, ours in _CREDENTIALS[kind].items() if theirs in settings}
         providers[name] = {"type": kind, **credentials}
-        keys[name] = {ours: str(given[theirs]).rstrip("/") for theirs, ours in _SEALS[kind].items() if theirs in given}
+        keys[name] = {
+            ours: str(settings[theirs]).rstrip("/") for theirs, ours in _SEALS[kind].items() if theirs in settings
+        }
     return {"on_quorum_return": "auto", "providers": providers, "provider_keys": keys} if providers else None
 
 
@@ -274,11 +276,11 @@ def _only(reader: _Reader, blocks: list[_Block], name: str, label: str) -> _Bloc
 
 def _dialled(reader: _Reader, found: dict[str, Any], name: str, otherwise: str) -> str:
     """Return an advertised address as host:port."""
-    given = str(found.get(name, ""))
-    parts = urlsplit(given)
-    if given and parts.scheme != "https":
+    configured = str(found.get(name, ""))
+    parts = urlsplit(configured)
+    if configured and parts.scheme != "https":
         reader.refuse(0, f"{name}: write https://HOST:PORT")
-    if not given and otherwise.startswith(("0.0.0.0", "[::]", ":")):  # noqa: S104  (what is refused)
+    if not configured and otherwise.startswith(("0.0.0.0", "[::]", ":")):  # noqa: S104  (what is refused)
         reader.refuse(0, f"{name}: missing; write the address that others reach this node at, https://HOST:PORT")
     return parts.netloc or otherwise
 

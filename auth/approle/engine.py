@@ -97,11 +97,11 @@ class _Given(NamedTuple):
 async def _given(ctx: HandlerContext, view: StorageView) -> _Given:
     hashed = await hashes(view)
     for role_id in _as_typed(ctx.data["role_id"]):
-        if (found := await role_with(view, hashed.role_id(role_id))) is not None:
+        if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
             break
     else:
         raise LoginRejected("no role has this role ID")
-    name, role = found
+    name, role = role_match
     for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
         its_hash = hashed.secret_id(secret_id)
         if (secret := await secret_id_with(view, role, its_hash)) is not None:

@@ -151,10 +151,10 @@ def _name(record: bytes | None) -> str:
 
 
 def _unlimited(record: bytes | None) -> SecretId:
-    found = decoded(SecretId, record)
-    if found is None or found.uses_left:
+    secret_id = decoded(SecretId, record)
+    if secret_id is None or secret_id.uses_left:
         raise _NotKept
-    return found
+    return secret_id
 
 
 async def known_role(ctx: HandlerContext, view: StorageView) -> Role:

@@ -177,17 +177,17 @@ _ROLES = _Roles(
 
 
 def _changed(role: Role, data: Mapping[str, Any]) -> Role:
-    given = {name: data[name] for name in data if data[name] is not None}
+    updates = {name: data[name] for name in data if data[name] is not None}
     for older, (name, _) in _OLDER.items():
-        if older in given:
-            given.setdefault(name, given.pop(older))
-    if given.get("local_secret_ids"):
+        if older in updates:
+            updates.setdefault(name, updates.pop(older))
+    if updates.get("local_secret_ids"):
         raise InvalidArgument(
             "local_secret_ids is not supported, because secret IDs are stored with their role: omit it",
             field="local_secret_ids",
         )
-    changes = {name: given[name] for name in _OWN if name in given and name != "local_secret_ids"}
-    changed = msgspec.structs.replace(role, params=role.params.changed(given), **changes)
+    changes = {name: updates[name] for name in _OWN if name in updates and name != "local_secret_ids"}
+    changed = msgspec.structs.replace(role, params=role.params.changed(updates), **changes)
     if not changed.bind_secret_id and not (changed.secret_id_bound_cidrs or changed.params.token_bound_cidrs):
         raise InvalidArgument(
             "a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs: otherwise anyone"
@@ -202,10 +202,10 @@ async def _read_id(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _write_id(ctx: HandlerContext, view: StorageView) -> Response:
-    role, given = await known_role(ctx, view), ctx.data["role_id"]
-    if given != role.role_id:
-        await _index(ctx, view, role_name(ctx), role, given, role.role_id)
-        _ROLES.put(view, role_name(ctx), msgspec.structs.replace(role, role_id=given))
+    role, role_id = await known_role(ctx, view), ctx.data["role_id"]
+    if role_id != role.role_id:
+        await _index(ctx, view, role_name(ctx), role, role_id, role.role_id)
+        _ROLES.put(view, role_name(ctx), msgspec.structs.replace(role, role_id=role_id))
     return Response()
 
 
@@ -233,10 +233,10 @@ async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, member
 
 async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
     role = await known_role(ctx, view)
-    given = [value for value in ctx.data.values() if value is not None]
-    if len(given) != 1:
+    values = [value for value in ctx.data.values() if value is not None]
+    if len(values) != 1:
         raise InvalidArgument(f"set {name}, under exactly one of its names", field=name)
-    _ROLES.put(view, role_name(ctx), _changed(role, {name: given[0]}))
+    _ROLES.put(view, role_name(ctx), _changed(role, {name: values[0]}))
     return Response()
 
 

@@ -119,7 +119,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     hashed = await hashes(view, ctx.random_bytes)
     if custom and await load_secret_id(view, role, hashed.secret_id(secret)) is not None:
         raise AlreadyExists("the role already has this secret ID: destroy it first, or choose a different one")
-    made = SecretId(
+    record = SecretId(
         accessor=_drawn(ctx),
         created=ctx.now,
         updated=ctx.now,
@@ -129,17 +129,17 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         cidrs=ctx.data["cidr_list"],
         token_cidrs=ctx.data["token_bound_cidrs"],
     )
-    view.put(secret_path(role.uuid, hashed.secret_id(secret)), encode(made))
-    view.put(accessor_path(role.uuid, hashed.accessor(made.accessor)), hashed.secret_id(secret).encode())
+    view.put(secret_path(role.uuid, hashed.secret_id(secret)), encode(record))
+    view.put(accessor_path(role.uuid, hashed.accessor(record.accessor)), hashed.secret_id(secret).encode())
     warnings: tuple[str, ...] = ()
     if custom and len(custom) < _CUSTOM_CHARS_ADVISED:
         warnings = (_SHORT,)
     return Response(
         data={
             "secret_id": secret,
-            "secret_id_accessor": made.accessor,
-            "secret_id_num_uses": made.uses_left,
-            "secret_id_ttl": made.ttl,
+            "secret_id_accessor": record.accessor,
+            "secret_id_num_uses": record.uses_left,
+            "secret_id_ttl": record.ttl,
         },
         warnings=warnings,
     )
@@ -167,8 +167,8 @@ def _check_within(asked: Sequence[str], bounds: Sequence[str], name: str, of_rol
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     role = await known_role(ctx, view)
-    found = [await load_secret_id(view, role, name) async for name in scan(view, f"secret/{role.uuid}/id")]
-    accessors = sorted(secret.accessor for secret in found if secret is not None)
+    records = [await load_secret_id(view, role, name) async for name in scan(view, f"secret/{role.uuid}/id")]
+    accessors = sorted(secret.accessor for secret in records if secret is not None)
     if not accessors:
         raise NotFound("the role has no secret IDs")
     return Response(data={"keys": accessors})
@@ -203,14 +203,14 @@ async def _named(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, Sec
     """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
     role, hashed = await known_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:
-        found = hashed.secret_id(ctx.data["secret_id"])
+        digest = hashed.secret_id(ctx.data["secret_id"])
     else:
         record = await view.get(accessor_path(role.uuid, hashed.accessor(ctx.data["secret_id_accessor"])))
-        found = "" if record is None else record.decode()
-    secret = await load_secret_id(view, role, found) if found else None
+        digest = "" if record is None else record.decode()
+    secret = await load_secret_id(view, role, digest) if digest else None
     if secret is None:
         raise NotFound("the secret ID does not exist or has expired")
-    return role, found, secret
+    return role, digest, secret
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:

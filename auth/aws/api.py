@@ -54,18 +54,26 @@ def instance(access: Access, instance_id: str) -> Instance:
     """Look up a running instance. Raises Refused if there is none, or Unavailable."""
 
     def find(client: Any) -> Instance:
-        found = [
-            (group["OwnerId"], one)
+        matches = [
+            (group["OwnerId"], description)
             for group in client.describe_instances(InstanceIds=[instance_id])["Reservations"]
-            for one in group["Instances"]
+            for description in group["Instances"]
         ]
-        if len(found) != 1 or found[0][1]["State"]["Name"] != "running":
+        if len(matches) != 1 or matches[0][1]["State"]["Name"] != "running":
             raise LoginRejected("the instance is not running")
-        account, one = found[0]
-        profile = one.get("IamInstanceProfile") or {}
-        vpc, subnet = one.get("VpcId", ""), one.get("SubnetId", "")
-        tags = {tag["Key"]: tag["Value"] for tag in one.get("Tags") or ()}
-        return Instance(one["InstanceId"], account, one.get("ImageId", ""), vpc, subnet, profile.get("Arn", ""), tags)
+        account, description = matches[0]
+        profile = description.get("IamInstanceProfile") or {}
+        vpc, subnet = description.get("VpcId", ""), description.get("SubnetId", "")
+        tags = {tag["Key"]: tag["Value"] for tag in description.get("Tags") or ()}
+        return Instance(
+            description["InstanceId"],
+            account,
+            description.get("ImageId", ""),
+            vpc,
+            subnet,
+            profile.get("Arn", ""),
+            tags,
+        )
 
     return _asked(access, find, "the instance does not exist in EC2")
 
@@ -86,10 +94,10 @@ def principal(access: Access, who: principals.Name) -> tuple[str, str]:
 
     def find(client: Any) -> tuple[str, str]:
         if who.kind == "user":
-            found = client.get_user(UserName=who.name)["User"]
-            return found["Arn"], found["UserId"]
-        found = client.get_role(RoleName=who.name)["Role"]
-        return found["Arn"], found["RoleId"]
+            description = client.get_user(UserName=who.name)["User"]
+            return description["Arn"], description["UserId"]
+        description = client.get_role(RoleName=who.name)["Role"]
+        return description["Arn"], description["RoleId"]
 
     arn, unique_id = _asked(access, find, f"the {who.kind} does not exist in IAM")
     if principals.parse(arn).canonical != who.canonical:  # IAM looks up names in the account of the credentials

@@ -140,21 +140,21 @@ async def _client(ctx: HandlerContext, view: StorageView, before: Client | None)
             "use_sts_region_from_client must be false: set sts_endpoint to a regional endpoint instead",
             field="sts_endpoint",
         )
-    given = {name: ctx.data[name] for name in _CLIENT if ctx.data[name] is not None}
-    del given["use_sts_region_from_client"]
-    if "allowed_sts_header_values" in given:
-        given["allowed_sts_header_values"] = tuple(name.lower() for name in given["allowed_sts_header_values"])
-    made = msgspec.structs.replace(before or Client(), **given)
+    updates = {name: ctx.data[name] for name in _CLIENT if ctx.data[name] is not None}
+    del updates["use_sts_region_from_client"]
+    if "allowed_sts_header_values" in updates:
+        updates["allowed_sts_header_values"] = tuple(name.lower() for name in updates["allowed_sts_header_values"])
+    client = msgspec.structs.replace(before or Client(), **updates)
     for name in ("sts_endpoint", "endpoint", "iam_endpoint"):
-        if getattr(made, name):
-            check_url(getattr(made, name), name)
-    return made
+        if getattr(client, name):
+            check_url(getattr(client, name), name)
+    return client
 
 
 async def _identity(ctx: HandlerContext, view: StorageView, before: Identity | None) -> Identity:  # noqa: ARG001
     def kept(member: str) -> tuple[str, ...]:
         return tuple(
-            dict.fromkeys(one for name in ctx.data[member] for one in (_KEPT if name == "default" else [name]))
+            dict.fromkeys(field for name in ctx.data[member] for field in (_KEPT if name == "default" else [name]))
         )
 
     return Identity(
@@ -206,8 +206,8 @@ def paths() -> Sequence[PathSpec]:
 
 async def certificates(view: StorageView) -> Sequence[str]:
     """Return all configured AWS certificates, in PEM."""
-    found = [await _CERTIFICATES.load(view, name) for name in await _CERTIFICATES.names(view)]
-    return [one.pem for one in found if one is not None]
+    records = [await _CERTIFICATES.load(view, name) for name in await _CERTIFICATES.names(view)]
+    return [record.pem for record in records if record is not None]
 
 
 async def access(view: StorageView, service: str, account: str, region: str = "") -> Access:

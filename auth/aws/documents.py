@@ -42,10 +42,10 @@ def verified(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:
     if not any(_has_signed(pem, shown) for pem in certificates):
         raise LoginRejected("no certificate in config/certificate verifies the identity document")
     try:
-        found = msgspec.convert(json.loads(shown.content), Document)
+        document = msgspec.convert(json.loads(shown.content), Document)
     except (ValueError, RecursionError, msgspec.ValidationError):
         raise LoginRejected("the identity document is malformed") from None
-    return found
+    return document
 
 
 def _decoded(text: str) -> bytes:

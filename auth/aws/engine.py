@@ -152,37 +152,37 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
         await _role(ctx, view, name, "iam")
     allowed = config.allowed_sts_header_values
     request = signed_request.read(ctx.data, config.sts_endpoint, config.iam_server_id_header_value, allowed, ctx.now)
-    found: signed_request.Principal | None = await ctx.compute(
+    principal: signed_request.Principal | None = await ctx.compute(
         signed_request.caller_identity, config.sts_endpoint, request
     )
-    if found is None:
+    if principal is None:
         raise LoginRejected("STS rejected the signature")
-    who = principals.parse(found.arn)
+    who = principals.parse(principal.arn)
     name = name or who.name.lower()
-    role, arn = await _role(ctx, view, name, "iam"), found.arn
+    role, arn = await _role(ctx, view, name, "iam"), principal.arn
     if who.kind == "assumed-role":
         arn = who.canonical
-        if principals.needs_path(who, role.bound_iam_principal_arn) and found.user_id not in role.bound_ids:
+        if principals.needs_path(who, role.bound_iam_principal_arn) and principal.user_id not in role.bound_ids:
             arn, _ = await ctx.compute(api.principal, await configuration.access(view, "iam", who.account), who)
-    _check_principal(role, arn, found.user_id)
+    _check_principal(role, arn, principal.user_id)
     said = {
         "role": name,
         "role_id": role.role_id,
         "auth_type": "iam",
-        "account_id": found.account,
+        "account_id": principal.account,
         "client_arn": arn,
         "canonical_arn": who.canonical,
-        "client_user_id": found.user_id,
+        "client_user_id": principal.user_id,
     }
     if role.inferred_entity_type:
-        inferred = await _running(ctx, view, role, who.session, role.inferred_aws_region, found.account)
+        inferred = await _running(ctx, view, role, who.session, role.inferred_aws_region, principal.account)
         said |= {"instance_id": inferred.id, "ami_id": inferred.image, "region": role.inferred_aws_region}
     _check_bound(role, said, ("bound_account_id",))
     aliases = {
         "role_id": role.role_id,
-        "unique_id": found.user_id,
+        "unique_id": principal.user_id,
         "canonical_arn": who.canonical,
-        "full_arn": found.arn,
+        "full_arn": principal.arn,
     }
     shown = f"{who.name}/{who.session}" if who.session else who.name
     identity = await IDENTITY.load(view)
@@ -203,8 +203,8 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
         "instance_id": document.instance_id,
     }
     _check_bound(role, said, ("bound_account_id", "bound_region"))
-    found = await _running(ctx, view, role, document.instance_id, document.region, document.account_id)
-    tag = found.tags.get(role.role_tag, "")
+    instance = await _running(ctx, view, role, document.instance_id, document.region, document.account_id)
+    tag = instance.tags.get(role.role_tag, "")
     role = await role_tags.narrowed(view, role, document.instance_id, tag)
     lives_s = max(role.params.token_max_ttl, ctx.mount_max_ttl_s or ctx.longest_ttl_s)
     nonce = await instances.admit(
@@ -257,19 +257,21 @@ async def _running(
     if not instance_id.startswith("i-"):
         raise LoginRejected("the identity is not an EC2 instance")
     ec2 = await configuration.access(view, "ec2", account, region)
-    found: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
-    if found.account != account:  # the caller chooses the session name when it assumes a role
-        raise LoginRejected(f"the instance belongs to account {found.account}, but the caller to account {account}")
-    said = {"instance_id": found.id, "ami_id": found.image, "vpc_id": found.vpc, "subnet_id": found.subnet}
+    instance: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
+    if instance.account != account:  # the caller chooses the session name when it assumes a role
+        raise LoginRejected(f"the instance belongs to account {instance.account}, but the caller to account {account}")
+    said = {"instance_id": instance.id, "ami_id": instance.image, "vpc_id": instance.vpc, "subnet_id": instance.subnet}
     _check_bound(role, said, ("bound_ec2_instance_id", "bound_ami_id", "bound_vpc_id", "bound_subnet_id"))
-    if role.bound_iam_instance_profile_arn and not principals.bound(found.profile, role.bound_iam_instance_profile_arn):
+    if role.bound_iam_instance_profile_arn and not principals.bound(
+        instance.profile, role.bound_iam_instance_profile_arn
+    ):
         raise LoginRejected("the instance does not match bound_iam_instance_profile_arn")
     if role.bound_iam_role_arn:
         iam = await configuration.access(view, "iam", account)
-        arn = await ctx.compute(api.role_of, iam, found.profile) if found.profile else ""
+        arn = await ctx.compute(api.role_of, iam, instance.profile) if instance.profile else ""
         if not principals.bound(arn, role.bound_iam_role_arn):
             raise LoginRejected("the instance does not match bound_iam_role_arn")
-    return found
+    return instance
 
 
 def _check_principal(role: Role, arn: str, user_id: str) -> None:
@@ -278,7 +280,7 @@ def _check_principal(role: Role, arn: str, user_id: str) -> None:
     if not patterns or user_id in role.bound_ids:
         return
     if role.resolve_aws_unique_ids:  # the name may have been reused by another principal
-        patterns = tuple(one for one in patterns if one.endswith("*"))
+        patterns = tuple(pattern for pattern in patterns if pattern.endswith("*"))
     if not principals.bound(arn, patterns) and not principals.bound(principals.parse(arn).canonical, whole(patterns)):
         raise LoginRejected("the principal does not match bound_iam_principal_arn")
 
@@ -295,13 +297,13 @@ _SAID_AS = {"bound_ec2_instance_id": "instance_id"}
 
 async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
     """Generate the role's ID and tag key, and resolve its ARNs to unique IDs."""
-    found = []
+    resolved = []
     if role.auth_type == "iam" and role.resolve_aws_unique_ids:
         for arn in whole(role.bound_iam_principal_arn):
             who = principals.parse(arn)
             try:
                 access = await configuration.access(view, "iam", who.account)
-                found.append((await ctx.compute(api.principal, access, who))[1])
+                resolved.append((await ctx.compute(api.principal, access, who))[1])
             except LoginRejected as refused:
                 raise InvalidArgument(
                     f"bound_iam_principal_arn cannot be resolved to a unique ID: {refused}; with"
@@ -312,9 +314,11 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
     return msgspec.structs.replace(
         role,
         role_id=role.role_id or ctx.random_bytes(16).hex(),
-        bound_ids=tuple(found),
+        bound_ids=tuple(resolved),
         tag_key=role.tag_key or ctx.random_bytes(32).hex(),
-        bound_account_id=tuple(one.replace("-", "") for one in role.bound_account_id),  # the AWS console shows hyphens
+        bound_account_id=tuple(
+            value.replace("-", "") for value in role.bound_account_id
+        ),  # the AWS console shows hyphens
     )
 
 

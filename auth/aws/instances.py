@@ -99,11 +99,11 @@ async def admit(
             raise LoginRejected("the instance has already logged in with another nonce: see identity-accesslist")
         if _time(document.pending_time) < _time(before.pending_time):
             raise LoginRejected("the identity document is older than that of the last login")
-    made = random_bytes(16).hex() if given is None else ""
+    new_nonce = random_bytes(16).hex() if given is None else ""
     at = int(now.timestamp())
     seen = Seen(
         role=role,
-        nonce=_hash(made or nonce),
+        nonce=_hash(new_nonce or nonce),
         pending_time=document.pending_time,
         updated=at,
         ends=at + lives_s,
@@ -111,7 +111,7 @@ async def admit(
         closed=once or given == "",
     )
     view.put(f"instances/{document.instance_id}", msgspec.msgpack.encode(seen))
-    return "" if seen.closed else made
+    return "" if seen.closed else new_nonce
 
 
 async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:
@@ -130,10 +130,10 @@ def _hash(nonce: str) -> bytes:
 
 def _time(text: str) -> datetime:
     try:
-        found = datetime.fromisoformat(text)
+        moment = datetime.fromisoformat(text)
     except ValueError:
         raise LoginRejected("the identity document has no valid pendingTime") from None
-    return found if found.tzinfo else found.replace(tzinfo=UTC)
+    return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:

@@ -32,10 +32,10 @@ class Name(msgspec.Struct, frozen=True):
 
 def parse(arn: str) -> Name:
     """Parse an ARN. Raises Refused unless it is a user's or a role's; the account root, for example, is rejected."""
-    found = _FORM.fullmatch(arn)
-    if found is None:
+    match = _FORM.fullmatch(arn)
+    if match is None:
         raise LoginRejected("the principal is neither an IAM user nor a role")
-    partition, account, kind, rest = found.groups()
+    partition, account, kind, rest = match.groups()
     if kind == "assumed-role":
         name, _, session = rest.partition("/")
         return Name(partition, account, kind, name, session)
@@ -44,7 +44,7 @@ def parse(arn: str) -> Name:
 
 def bound(arn: str, patterns: Collection[str]) -> bool:
     """Return whether an ARN matches a pattern. Only a trailing * is a wildcard, because a path may contain one."""
-    return any(arn.startswith(one[:-1]) if one.endswith("*") else arn == one for one in patterns)
+    return any(arn.startswith(pattern[:-1]) if pattern.endswith("*") else arn == pattern for pattern in patterns)
 
 
 def in_any_account(pattern: str) -> bool:
@@ -55,4 +55,4 @@ def in_any_account(pattern: str) -> bool:
 def needs_path(who: Name, patterns: Collection[str]) -> bool:
     """Return whether matching needs the role's path, which an assumed role's ARN omits."""
     roles = who.canonical.removesuffix(who.name)
-    return any(one.endswith("*") and one.startswith(roles) and one != f"{roles}*" for one in patterns)
+    return any(pattern.endswith("*") and pattern.startswith(roles) and pattern != f"{roles}*" for pattern in patterns)

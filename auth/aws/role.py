@@ -86,7 +86,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 def whole(patterns: Sequence[str]) -> Sequence[str]:
     """Return the ARNs that have no wildcard."""
-    return [one for one in patterns if not one.endswith("*")]
+    return [pattern for pattern in patterns if not pattern.endswith("*")]
 
 
 def check_role(role: Role) -> Sequence[str]:
@@ -109,7 +109,7 @@ def check_role(role: Role) -> Sequence[str]:
     if role.auth_type == "ec2" and role.bound_iam_principal_arn:
         raise InvalidArgument("bound_iam_principal_arn requires auth_type=iam", field="bound_iam_principal_arn")
     arns = role.bound_iam_principal_arn
-    anybody = not arns or any(principals.in_any_account(one) for one in arns)
+    anybody = not arns or any(principals.in_any_account(pattern) for pattern in arns)
     if anybody and not any(getattr(role, name) for name in ROLE if name in _OF_INSTANCES or name == "bound_account_id"):
         raise InvalidArgument(
             "the role would accept any AWS identity: bind it to principals, an account or an AMI",

@@ -63,7 +63,7 @@ class Tag(msgspec.Struct, frozen=True, kw_only=True):
 
     def value(self, key: str, nonce: bytes) -> str:
         """Return the tag value, signed with the role's key. Raises InvalidArgument."""
-        if any(":" in one or "," in one for one in (self.instance_id, *(self.policies or ()))):
+        if any(":" in part or "," in part for part in (self.instance_id, *(self.policies or ()))):
             raise InvalidArgument(
                 "policies and instance_id in a role tag must not contain a colon or a comma", field="policies"
             )
@@ -115,7 +115,7 @@ async def narrowed(view: StorageView, role: Role, instance_id: str, value: str) 
         raise LoginRejected("the role tag has policies that the role does not have")
     if tag.allow_instance_migration and not role.allow_instance_migration:
         raise LoginRejected("the role tag allows instance migration, but the role does not")
-    limits = [one for one in (tag.max_ttl, role.params.token_max_ttl) if one]
+    limits = [ttl for ttl in (tag.max_ttl, role.params.token_max_ttl) if ttl]
     params = msgspec.structs.replace(role.params, token_policies=policies, token_max_ttl=min(limits, default=0))
     return msgspec.structs.replace(
         role,
@@ -187,10 +187,10 @@ def _given(ctx: HandlerContext) -> str:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    found = [await find(view, f"denied/{name}", Denied) async for name in scan(view, "denied")]
-    if not found:
+    entries = [await find(view, f"denied/{name}", Denied) async for name in scan(view, "denied")]
+    if not entries:
         raise NotFound("the deny list is empty")
-    return Response(data={"keys": sorted(denied.tag for denied in found if denied is not None)})
+    return Response(data={"keys": sorted(denied.tag for denied in entries if denied is not None)})
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:

@@ -34,10 +34,10 @@ class _Part(NamedTuple):
 def read(message: bytes) -> Signed:
     """Parse a message with one signer. Checks the content's digest, but not the signature. Raises ValueError."""
     try:
-        found, end = _part(message, 0, 0)
+        root, end = _part(message, 0, 0)
         if end != len(message):
             raise ValueError("the PKCS#7 message has trailing data")
-        return _signed(found)
+        return _signed(root)
     except (IndexError, KeyError):
         raise ValueError("the PKCS#7 message is truncated, or uses an unsupported algorithm") from None
 
@@ -55,8 +55,8 @@ def _signed(message: _Part) -> Signed:
     attributes = signer.parts[3]
     digest = hashes.Hash(algorithm)
     digest.update(content)
-    said = {one.parts[0].value: one.parts[1].parts for one in attributes.parts}
-    if [one.value for one in said[_MESSAGE_DIGEST]] != [digest.finalize()]:
+    said = {attribute.parts[0].value: attribute.parts[1].parts for attribute in attributes.parts}
+    if [attribute.value for attribute in said[_MESSAGE_DIGEST]] != [digest.finalize()]:
         raise ValueError("the content does not match the signed digest")
     return Signed(content, bytes([_SET]) + attributes.encoded[1:], _octets(signer.parts[5]), algorithm)
 
@@ -64,7 +64,7 @@ def _signed(message: _Part) -> Signed:
 def _octets(part: _Part) -> bytes:
     if part.tag & ~_CONSTRUCTED != _OCTETS:
         raise ValueError("the PKCS#7 message has an unsupported structure")
-    return b"".join(one.value for one in part.parts) if part.parts else part.value
+    return b"".join(child.value for child in part.parts) if part.parts else part.value
 
 
 def _part(data: bytes, begins: int, depth: int) -> tuple[_Part, int]:

@@ -119,15 +119,15 @@ def _headers(given: Any) -> Mapping[str, str]:
     in a list."""
     if isinstance(given, str):
         given = json.loads(given if given.lstrip().startswith("{") else _decoded(given))
-    found: dict[str, str] = {}
+    headers: dict[str, str] = {}
     for name, value in given.items():
         values: Sequence[Any] = value if isinstance(value, list) else [value]
-        if len(values) != 1 or name.lower() in found or not isinstance(values[0], str) or not values[0].isprintable():
+        if len(values) != 1 or name.lower() in headers or not isinstance(values[0], str) or not values[0].isprintable():
             raise ValueError("a header is repeated or has an invalid value")
         if not re.fullmatch(r"[A-Za-z0-9_-]+", name):
             raise ValueError("a header name is invalid")
-        found[name.lower()] = values[0]
-    return found
+        headers[name.lower()] = values[0]
+    return headers
 
 
 def _asks_who(body: bytes) -> bool:

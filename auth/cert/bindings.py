@@ -60,12 +60,18 @@ class ClientCertificate:
         try:
             self.certificate, *self.others = (x509.load_pem_x509_certificate(pem.encode()) for pem in chain)
             subject = self.certificate.subject
-            self.common_name = next((_text(one) for one in subject.get_attributes_for_oid(NameOID.COMMON_NAME)), "")
-            self.organizations = [_text(one) for one in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-            self.units = [_text(one) for one in subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)]
-            found = self.extension(x509.SubjectAlternativeName)
+            self.common_name = next(
+                (_text(attribute) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)), ""
+            )
+            self.organizations = [
+                _text(attribute) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+            ]
+            self.units = [
+                _text(attribute) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATIONAL_UNIT_NAME)
+            ]
+            sans = self.extension(x509.SubjectAlternativeName)
             self.dns, self.emails, self.uris = (
-                list(found.get_values_for_type(kind)) if found is not None else []
+                list(sans.get_values_for_type(kind)) if sans is not None else []
                 for kind in (x509.DNSName, x509.RFC822Name, x509.UniformResourceIdentifier)
             )
             self.key_id = getattr(self.extension(x509.SubjectKeyIdentifier), "digest", b"")
@@ -82,9 +88,9 @@ class ClientCertificate:
 
     def text_of(self, oid: str) -> str | None:
         """Return the value of a string extension by its OID, or None if it is absent."""
-        for one in self.certificate.extensions:
-            if one.oid.dotted_string == oid:
-                return _string(one.value.public_bytes())
+        for extension in self.certificate.extensions:
+            if extension.oid.dotted_string == oid:
+                return _string(extension.value.public_bytes())
         return None
 
     @property
@@ -99,12 +105,12 @@ class ClientCertificate:
 def read(pem: str, field: str) -> list[x509.Certificate]:
     """Parse one or more PEM certificates. Raises InvalidArgument."""
     try:
-        found = [x509.load_pem_x509_certificate(one.encode()) for one in _BLOCK.findall(pem)]
+        certificates = [x509.load_pem_x509_certificate(block.encode()) for block in _BLOCK.findall(pem)]
     except _UNREADABLE:
-        found = []
-    if not found:
+        certificates = []
+    if not certificates:
         raise InvalidArgument(f"{field} contains no PEM-encoded certificate", field=field)
-    return found
+    return certificates
 
 
 def is_authority(certificate: x509.Certificate) -> bool:
@@ -129,7 +135,7 @@ def chain_to(
     try:
         if is_authority(trusted[0]):
             return _verified(trusted, shown, now)
-        above = [one for one in (*trusted[1:], *shown.others) if one.subject == own.issuer]
+        above = [candidate for candidate in (*trusted[1:], *shown.others) if candidate.subject == own.issuer]
     except verification.VerificationError:
         why = (
             "the certificate has expired or is not valid yet"
@@ -150,7 +156,10 @@ def complete_chain(chain: Sequence[x509.Certificate], known: Sequence[x509.Certi
     """Extend a chain above its trust anchor with the known CAs that signed it: any of them may have revoked it."""
     complete = list(chain)
     while len(complete) < _CHAIN_MAX:
-        issuer = next((one for one in known if one not in complete and _has_signed(one, complete[-1])), None)
+        issuer = next(
+            (candidate for candidate in known if candidate not in complete and _has_signed(candidate, complete[-1])),
+            None,
+        )
         if issuer is None:
             break
         complete.append(issuer)
@@ -168,8 +177,10 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
 def _verified(
     trusted: Sequence[x509.Certificate], shown: ClientCertificate, now: datetime
 ) -> Sequence[x509.Certificate]:
-    issuers = {one.issuer.public_bytes() for one in (shown.certificate, *shown.others)}
-    if not any(one.subject.public_bytes() in issuers for one in trusted):  # avoids needless signature checks
+    issuers = {certificate.issuer.public_bytes() for certificate in (shown.certificate, *shown.others)}
+    if not any(
+        certificate.subject.public_bytes() in issuers for certificate in trusted
+    ):  # avoids needless signature checks
         raise LoginRejected("the certificate does not chain to a CA of the role")
     policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(8)
     policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)

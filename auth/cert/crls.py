@@ -75,15 +75,15 @@ async def fetch_next(
     problem: HoldfastError | None = None
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
         try:
-            found = parsed(await context.compute(fetched, listed.url))
+            crl = parsed(await context.compute(fetched, listed.url))
             known = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
             check_successor(
-                found, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+                crl, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
             )
         except (Unavailable, InvalidArgument) as error:
             problem = error
             continue
-        _put(view, name, found, described(found, listed.url, context.now, fail_open=listed.fail_open))
+        _put(view, name, crl, described(crl, listed.url, context.now, fail_open=listed.fail_open))
         return True
     if problem is not None:
         raise problem
@@ -109,16 +109,16 @@ class _Lists(Records[CrlMetadata]):
         crl, url = ctx.data["crl"], ctx.data["url"]
         if bool(crl) == bool(url):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
-        found = parsed(crl.encode() if crl else await ctx.compute(fetched, check_signed_url(url, "url")))
-        listed = described(found, url, ctx.now, fail_open=ctx.data["fail_open"])
-        _put(view, self.named(ctx), found, listed)
+        parsed_crl = parsed(crl.encode() if crl else await ctx.compute(fetched, check_signed_url(url, "url")))
+        listed = described(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
+        _put(view, self.named(ctx), parsed_crl, listed)
         return listed, ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
-        found = x509.load_der_x509_crl(await view.get(f"revoked/{self.named(ctx)}") or b"")
+        crl = x509.load_der_x509_crl(await view.get(f"revoked/{self.named(ctx)}") or b"")
         ends = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": ends} if record.url else None
-        serials: dict[str, Any] = {str(one.serial_number): {} for one in found}
+        serials: dict[str, Any] = {str(revoked.serial_number): {} for revoked in crl}
         return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002

@@ -139,12 +139,15 @@ class CertMethod:
 
     async def authorities(self, view: StorageView) -> Sequence[str]:
         """Return the PEM certificates of all roles, which the TLS listener must trust."""
-        found: dict[str, None] = {}
+        pems: dict[str, None] = {}
         for name in await _ROLES.names(view):
             role = await _ROLES.load(view, name)
             if role is not None:
-                found.update((bindings.pem_of(one), None) for one in bindings.read(role.certificate, "certificate"))
-        return tuple(found)
+                pems.update(
+                    (bindings.pem_of(certificate), None)
+                    for certificate in bindings.read(role.certificate, "certificate")
+                )
+        return tuple(pems)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Refresh one CRL that is due."""
@@ -227,7 +230,9 @@ def _check_role(role: Role) -> Sequence[str]:
             " in a certificate",
             field="ocsp_servers_override",
         )
-    if not bindings.is_authority(first) and not any(one.subject == first.issuer for one in (first, *others)):
+    if not bindings.is_authority(first) and not any(
+        certificate.subject == first.issuer for certificate in (first, *others)
+    ):
         return (
             ("clients can present this certificate only if a role also contains its CA: append the CA certificate"),
         )

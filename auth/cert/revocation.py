@@ -57,10 +57,10 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
         if certificate.issuer.public_bytes() != self.issuer:
             return False
         try:
-            found = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+            key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
         except x509.ExtensionNotFound:
-            found = None
-        return not self.key_id or not found or found == self.key_id
+            key_id = None
+        return not self.key_id or not key_id or key_id == self.key_id
 
 
 def fetched(url: str) -> bytes:
@@ -73,13 +73,13 @@ def parsed(encoded: bytes) -> x509.CertificateRevocationList:
     try:
         if encoded[:1] != b"0" and b"-----BEGIN" not in encoded:
             encoded = base64.b64decode(encoded)
-        made = x509.load_pem_x509_crl if b"-----BEGIN" in encoded else x509.load_der_x509_crl
-        found = made(encoded)
-        if any(one.oid == ExtensionOID.DELTA_CRL_INDICATOR for one in found.extensions):
+        load = x509.load_pem_x509_crl if b"-----BEGIN" in encoded else x509.load_der_x509_crl
+        crl = load(encoded)
+        if any(extension.oid == ExtensionOID.DELTA_CRL_INDICATOR for extension in crl.extensions):
             raise InvalidArgument("delta CRLs are not supported: provide a complete CRL", field="crl")
     except ValueError:
         raise InvalidArgument("the data is not a valid certificate revocation list (CRL)", field="crl") from None
-    return found
+    return crl
 
 
 def described(found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool) -> CrlMetadata:
@@ -103,10 +103,10 @@ def check_crl(
     listed: CrlMetadata, encoded: bytes, certificate: x509.Certificate, issuer: x509.Certificate | None, now: datetime
 ) -> None:
     """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted. issuer: None if unknown."""
-    found = x509.load_der_x509_crl(encoded)
-    if issuer is not None and not _signed(found, issuer):
+    crl = x509.load_der_x509_crl(encoded)
+    if issuer is not None and not _signed(crl, issuer):
         raise Revoked("a CRL is not signed by the CA that it names")
-    if found.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
+    if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
         raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
     if not listed.fail_open and listed.next_update and now.timestamp() > listed.next_update + SKEW.total_seconds():
         raise Revoked("the CRL is past its next update time, and fail_open is false")
@@ -129,7 +129,7 @@ def check_successor(
 
 def _scope(crl: x509.CertificateRevocationList) -> tuple[object, ...]:
     """Return the fields that determine which certificates a CRL covers."""
-    extensions = {one.oid: one.value for one in crl.extensions}
+    extensions = {extension.oid: extension.value for extension in crl.extensions}
     key_id = getattr(extensions.get(ExtensionOID.AUTHORITY_KEY_IDENTIFIER), "key_identifier", None)
     return crl.issuer.public_bytes(), key_id, extensions.get(ExtensionOID.ISSUING_DISTRIBUTION_POINT)
 
@@ -175,26 +175,28 @@ def _is_good(
     now: datetime,
 ) -> bool:
     """Return whether an OCSP server reports the certificate as good. Raises Unavailable without a valid response."""
-    asked = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
+    ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
     headers = (("Content-Type", "application/ocsp-request"),)
-    encoded = fetch(_WHO_ANSWERS, server, "", asked.public_bytes(Encoding.DER), headers) or b""
+    encoded = fetch(_WHO_ANSWERS, server, "", ocsp_request.public_bytes(Encoding.DER), headers) or b""
     try:
         answer = ocsp.load_der_ocsp_response(encoded)
         if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
             raise Unavailable(f"{_WHO_ANSWERS} returned the error {answer.response_status.name}")
         _check_signature(answer, issuer, trusted, now)
-        for one in answer.responses:
-            if one.serial_number != certificate.serial_number:
+        for single_response in answer.responses:
+            if single_response.serial_number != certificate.serial_number:
                 continue
-            about = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, one.hash_algorithm).build()
-            if one.issuer_key_hash != about.issuer_key_hash:  # serial numbers are unique only per CA
+            about = (
+                ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, single_response.hash_algorithm).build()
+            )
+            if single_response.issuer_key_hash != about.issuer_key_hash:  # serial numbers are unique only per CA
                 continue
-            ends = one.next_update_utc or one.this_update_utc + FRESH
-            if not one.this_update_utc - SKEW <= now <= ends + SKEW:
+            ends = single_response.next_update_utc or single_response.this_update_utc + FRESH
+            if not single_response.this_update_utc - SKEW <= now <= ends + SKEW:
                 raise Unavailable(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
-            if one.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
+            if single_response.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
                 raise Unavailable(f"{_WHO_ANSWERS} does not know the certificate")
-            return one.certificate_status is ocsp.OCSPCertStatus.GOOD
+            return single_response.certificate_status is ocsp.OCSPCertStatus.GOOD
     except (ValueError, UnsupportedAlgorithm):
         raise Unavailable(f"the response of {_WHO_ANSWERS} is malformed") from None
     raise Unavailable(f"the response of {_WHO_ANSWERS} does not cover the certificate")
@@ -204,7 +206,7 @@ def _check_signature(
     answer: ocsp.OCSPResponse, issuer: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime
 ) -> None:
     """Raise Unavailable unless the CA, a trusted responder or a delegated responder signed the response."""
-    charged = [one for one in answer.certificates if _may_answer(one, issuer, now)]
+    charged = [responder for responder in answer.certificates if _may_answer(responder, issuer, now)]
     for signer in (issuer, *trusted, *charged):
         try:
             _verify(signer.public_key(), answer)

@@ -93,12 +93,12 @@ def fetch_json(
     sent = {"Accept": "application/json", **({"Content-Type": "application/json"} if body else {}), **dict(headers)}
     answer = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told)
     try:
-        found = {} if answer is None else json.loads(answer)
+        document = {} if answer is None else json.loads(answer)
     except (ValueError, RecursionError):
         raise Unavailable(f"{who} returned a response that is not JSON") from None
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise Unavailable(f"{who} returned JSON that is not an object")
-    return found
+    return document
 
 
 def fetch(

@@ -98,7 +98,7 @@ def check_bound(role: Role, said: MatchedClaims, issuer: str) -> MatchedClaims:
     fitting = {
         "iss": said["iss"],
         "sub": said["sub"],
-        "aud": [one for one in said["aud"] if one in role.bound_audiences],
+        "aud": [value for value in said["aud"] if value in role.bound_audiences],
     }
     if role.bound_audiences and not fitting["aud"]:
         raise LoginRejected("the aud claim matches none of bound_audiences")
@@ -107,10 +107,10 @@ def check_bound(role: Role, said: MatchedClaims, issuer: str) -> MatchedClaims:
     fits = matches if role.bound_claims_type == "glob" else str.__eq__
     for name, wanted in role.bound_claims.items():
         allowed = _texts(wanted)
-        found = [text for text in said.get(name, ()) if any(fits(one, text) for one in allowed)]
-        if not found:
+        matching = [text for text in said.get(name, ()) if any(fits(value, text) for value in allowed)]
+        if not matching:
             raise LoginRejected(f"the claim {name} does not match bound_claims")
-        fitting.setdefault(name, found)
+        fitting.setdefault(name, matching)
     return fitting
 
 
@@ -131,59 +131,59 @@ def claim(claims: Mapping[str, Any], name: str) -> Any:
     """Return a claim by name or by a JSON pointer such as /groups/0, or None if it is absent."""
     if not name.startswith("/"):
         return claims.get(name)
-    found: Any = claims
+    value: Any = claims
     for part in name[1:].split("/"):
         part = part.replace("~1", "/").replace("~0", "~")
-        if isinstance(found, Mapping):
-            found = found.get(part)
-        elif isinstance(found, list) and part.isdecimal() and int(part) < len(found):
-            found = found[int(part)]
+        if isinstance(value, Mapping):
+            value = value.get(part)
+        elif isinstance(value, list) and part.isdecimal() and int(part) < len(value):
+            value = value[int(part)]
         else:
             return None
-    return found
+    return value
 
 
 def groups(role: Role, claims: Mapping[str, Any]) -> tuple[str, ...] | None:
     """Return the groups in a JWT, or None if the role has no groups_claim. Raises Refused."""
     if not role.groups_claim:
         return None
-    found = claim(claims, role.groups_claim)
-    if found is None:
+    names = claim(claims, role.groups_claim)
+    if names is None:
         return ()
-    if isinstance(found, str):
-        return (found,)
-    if not isinstance(found, list) or not all(isinstance(one, str) for one in found):
+    if isinstance(names, str):
+        return (names,)
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
         raise LoginRejected("the claim in groups_claim is not a string or a list of strings")
-    return tuple(found)
+    return tuple(names)
 
 
 def metadata(role: Role, claims: Mapping[str, Any]) -> dict[str, str]:
     """Return the token metadata that claim_mappings selects. Raises Refused."""
-    found = {}
+    values = {}
     for name, called in role.claim_mappings.items():
         value = claim(claims, name)
         if isinstance(value, str | int | float):
-            found[called] = str(value).lower() if isinstance(value, bool) else str(value)
+            values[called] = str(value).lower() if isinstance(value, bool) else str(value)
         elif value is not None:
             raise LoginRejected(
                 f"the claim {name} is not a string, number or boolean, so it cannot be mapped to {called}"
             )
-    return found
+    return values
 
 
 def user(role: Role, claims: Mapping[str, Any]) -> str:
     """Return the value of the user claim. Raises Refused."""
-    found = claim(claims, role.user_claim)
-    if not isinstance(found, str) or not found:
+    value = claim(claims, role.user_claim)
+    if not isinstance(value, str) or not value:
         raise LoginRejected("the claim in user_claim is missing, empty or not a string")
-    if not found.isprintable() or len(found.encode()) > NAME_BYTES_MAX:
+    if not value.isprintable() or len(value.encode()) > NAME_BYTES_MAX:
         raise LoginRejected("the claim in user_claim is too long or has control characters")
-    return found
+    return value
 
 
 def _texts(value: Any) -> list[str]:
-    found = value if isinstance(value, list) else [] if value is None else [value]
-    return [str(one).lower() if isinstance(one, bool) else str(one) for one in found]
+    items = value if isinstance(value, list) else [] if value is None else [value]
+    return [str(item).lower() if isinstance(item, bool) else str(item) for item in items]
 
 
 def _number(value: Any) -> float:

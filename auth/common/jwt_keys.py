@@ -72,8 +72,8 @@ class ProviderThrottles:
 async def described(ctx: HandlerContext, view: StorageView, config: Config) -> dict[str, Any]:
     """Return the provider's discovery document, throttled. Raises Unavailable."""
     asking = await view.parsed("config", ProviderThrottles)
-    found: dict[str, Any] = await asking.provider(ctx, provider, config.discovery_url, config.ca_pem)
-    return found
+    document: dict[str, Any] = await asking.provider(ctx, provider, config.discovery_url, config.ca_pem)
+    return document
 
 
 def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
@@ -90,22 +90,22 @@ def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
 
 def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
     """Fetch the OIDC discovery document. Blocks. Raises as `fetched_from` does."""
-    found = fetch_json(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
-    if str(found.get("issuer", "")).rstrip("/") != discovery_url.rstrip("/"):
+    document = fetch_json(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
+    if str(document.get("issuer", "")).rstrip("/") != discovery_url.rstrip("/"):
         raise InvalidArgument(
             "the issuer in the discovery document does not match oidc_discovery_url", field="oidc_discovery_url"
         )
-    return found
+    return document
 
 
 @lru_cache(maxsize=64)
 def parse(keys: str) -> Sequence[jwt.PyJWK]:
     """Return the public signing keys of a JWKS. Raises ValueError if it has no usable keys."""
     try:
-        found = jwt.PyJWKSet.from_json(keys).keys
+        jwks = jwt.PyJWKSet.from_json(keys).keys
     except (jwt.PyJWTError, UnsupportedAlgorithm, TypeError, AttributeError) as error:
         raise ValueError("no keys") from error
-    return [key for key in found if key.key_type != "oct" and key.public_key_use in (None, "sig")]
+    return [key for key in jwks if key.key_type != "oct" and key.public_key_use in (None, "sig")]
 
 
 @lru_cache(maxsize=64)
@@ -154,11 +154,11 @@ async def keys_for(
     age_s = FRESH_S if known is None else now - known.at
     if age_s >= FRESH_S or (not chosen and age_s >= RETRY_S):
         asking = await view.parsed("config", ProviderThrottles)
-        asked = asking.keys[kept]
-        if chosen and asked.busy:
+        fetch = asking.keys[kept]
+        if chosen and fetch.busy:
             return chosen  # only one login waits for a slow server
         try:
-            keys = await asked(ctx, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
+            keys = await fetch(ctx, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
         except Unavailable:
             if not chosen:
                 raise

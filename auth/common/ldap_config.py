@@ -79,12 +79,12 @@ def directory_from_request(data: Mapping[str, Any], known: Directory | None) -> 
     for name, reason in _REFUSED_SETTINGS.items():
         if data[name]:
             raise InvalidArgument(f"{name} cannot be true: {reason}", field=name)
-    given: dict[str, Any] = {name: data[name] for name in _DIRECTORY}
+    fields: dict[str, Any] = {name: data[name] for name in _DIRECTORY}
     if data["binddn"] and not data["bindpass"]:
         if known is None or (known.binddn, known.url) != (data["binddn"], data["url"]):
             raise InvalidArgument("bindpass is missing: send it whenever url or binddn changes", field="bindpass")
-        given["bindpass"] = known.bindpass  # who changes something else need not know it
+        fields["bindpass"] = known.bindpass  # who changes something else need not know it
     trust_of(data["certificate"], "certificate")
-    directory = Directory(**given)
+    directory = Directory(**fields)
     directory.check()
     return directory

@@ -42,7 +42,7 @@ async def record_groups(view: StorageView, name: str, found: Person) -> tuple[st
     """Store a user's groups for renewals and return them, both in lower case (for `groups/`) and in the directory's
     spelling (for identity group aliases).
     """
-    groups = tuple(sorted({one for group in found.groups for one in (group.lower(), group)}))
+    groups = tuple(sorted({spelling for group in found.groups for spelling in (group.lower(), group)}))
     if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
         view.put(f"seen/{name}", msgspec.msgpack.encode(seen))
     return groups
@@ -59,12 +59,12 @@ async def current_groups(
     if seen is None or directory is None or not directory.searches:
         return None if seen is None else seen.groups
     try:
-        found: Person | None = await ctx.compute(look_up, directory, name)
+        person: Person | None = await ctx.compute(look_up, directory, name)
     except Unavailable:
         return seen.groups
-    if found is None or not _is_active(ctx, found):
+    if person is None or not _is_active(ctx, person):
         return None
-    facts = account_facts(found)
+    facts = account_facts(person)
     if any(fact in known and known[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
         return None
-    return await record_groups(view, name, found)
+    return await record_groups(view, name, person)

@@ -120,8 +120,8 @@ def look_up(directory: Directory, name: str) -> Person | None:
 
 def canonical_name(directory: Directory, name: str) -> str:
     """Resolve a user name before its password is tried; "" if it has no canonical name. Raises as `recognise`."""
-    found = _somewhere(directory, name, None, alias_only=True)
-    return "" if found is None else found.alias.lower()
+    person = _somewhere(directory, name, None, alias_only=True)
+    return "" if person is None else person.alias.lower()
 
 
 def _somewhere(directory: Directory, name: str, password: str | None, *, alias_only: bool = False) -> Person | None:
@@ -213,14 +213,14 @@ def _search(connection: Any, base: str, search_filter: str, scope: Any, attribut
     connection.search(base, search_filter, scope, attributes=list(attributes), size_limit=2)
     return [
         _Entry(
-            str(one["dn"]),
+            str(entry["dn"]),
             {
                 name.lower(): [value.decode(errors="replace") for value in values or ()]
-                for name, values in one["raw_attributes"].items()
+                for name, values in entry["raw_attributes"].items()
             },
         )
-        for one in connection.response or ()
-        if one.get("type") == "searchResEntry"
+        for entry in connection.response or ()
+        if entry.get("type") == "searchResEntry"
     ]
 
 
@@ -264,7 +264,7 @@ def _alias_suffix(directory: Directory) -> str:
 def _belongs_to_another(ldap3: Any, connection: Any, directory: Directory, alias: str, dn: str) -> bool:
     """Whether an entry other than `dn` has this canonical name."""
     values = sorted({alias, alias.lower(), alias + _alias_suffix(directory)})
-    tests = "".join(f"({directory.alias_attribute}={ldap3.utils.conv.escape_filter_chars(one)})" for one in values)
+    tests = "".join(f"({directory.alias_attribute}={ldap3.utils.conv.escape_filter_chars(value)})" for value in values)
     entries = _search(connection, directory.userdn, f"(|{tests})", ldap3.SUBTREE, [ldap3.NO_ATTRIBUTES])
     return any(entry.dn != dn for entry in entries)
 
@@ -287,8 +287,8 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
 
     def is_own(candidate: str) -> bool:
         """Users may be able to edit an attribute such as mail: its value must not give them another user's name."""
-        found = entry if candidate == name else _find(ldap3, connection, directory, candidate)
-        if found is None or found.dn != entry.dn:
+        candidate_entry = entry if candidate == name else _find(ldap3, connection, directory, candidate)
+        if candidate_entry is None or candidate_entry.dn != entry.dn:
             return False
         is_alias = candidate == person.alias.lower()
         return is_alias or not _belongs_to_another(ldap3, connection, directory, candidate, entry.dn)
@@ -313,12 +313,14 @@ def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequen
     if not directory.groupdn:
         return ()
     filters = sorted({_filled(ldap3, directory.groupfilter or GROUPS, UserDN=dn, Username=name) for name in usernames})
-    asked = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
-    connection.search(directory.groupdn, asked, ldap3.SUBTREE, attributes=[directory.groupattr], size_limit=GROUPS_MAX)
+    search_filter = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
+    connection.search(
+        directory.groupdn, search_filter, ldap3.SUBTREE, attributes=[directory.groupattr], size_limit=GROUPS_MAX
+    )
     names: list[str] = []
-    for one in connection.response or ():
-        if one.get("type") == "searchResEntry":
-            values = one["attributes"].get(directory.groupattr) or []
+    for group_entry in connection.response or ():
+        if group_entry.get("type") == "searchResEntry":
+            values = group_entry["attributes"].get(directory.groupattr) or []
             names += [str(value) for value in (values if isinstance(values, list) else [values])]
     return tuple(names)
 

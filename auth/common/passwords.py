@@ -62,15 +62,15 @@ zero bytes is infeasible.
 
 def make(password: str, salt: bytes) -> PasswordHash:
     """Hash a password with 16 fresh random bytes of salt. Takes tens of milliseconds: call it through `compute`."""
-    made = _derive(unicodedata.normalize("NFC", password), salt, MEMORY_KIB, ITERATIONS, LANES)
-    return PasswordHash(_FORMAT, MEMORY_KIB, ITERATIONS, LANES, salt, made)
+    digest = _derive(unicodedata.normalize("NFC", password), salt, MEMORY_KIB, ITERATIONS, LANES)
+    return PasswordHash(_FORMAT, MEMORY_KIB, ITERATIONS, LANES, salt, digest)
 
 
 def matches(password: str, stored: PasswordHash) -> bool:
     """Verify a password. Takes as long as `make`, or twice as long for a password that is not NFC-normalized."""
     ways = dict.fromkeys((unicodedata.normalize("NFC", password), password))  # older hashes are not normalized
     parameters = stored.salt, stored.memory_kib, stored.iterations, stored.lanes
-    return any(hmac.compare_digest(_derive(one, *parameters), stored.hash) for one in ways)
+    return any(hmac.compare_digest(_derive(variant, *parameters), stored.hash) for variant in ways)
 
 
 def _derive(password: str, salt: bytes, memory_kib: int, iterations: int, lanes: int) -> bytes:

@@ -55,8 +55,8 @@ async def load(view: StorageView, path: str) -> Entry | None:
 
 async def policies_of(view: StorageView, groups: Sequence[str]) -> set[str]:
     """Return the policies that are mapped to the groups."""
-    found = [await load(view, f"groups/{group}") for group in groups if "/" not in group]
-    return {policy for one in found if one is not None for policy in one.policies}
+    mappings = [await load(view, f"groups/{group}") for group in groups if "/" not in group]
+    return {policy for mapping in mappings if mapping is not None for policy in mapping.policies}
 
 
 class Entries(Records[Entry]):
@@ -68,10 +68,10 @@ class Entries(Records[Entry]):
         super().__init__(Entry, kind, members, at=path or kind, one=kind.removesuffix("s"), many=kind, about=about)
 
     async def made(self, ctx: HandlerContext, view: StorageView, before: Entry | None) -> RecordWithWarnings[Entry]:  # noqa: ARG002
-        given = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
-        if "root" in given["policies"]:
+        fields = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
+        if "root" in fields["policies"]:
             raise InvalidArgument("an auth method cannot grant the root policy", field=next(iter(self.members)))
-        return Entry(policies=given["policies"], groups=tuple(group.lower() for group in given.get("groups", ()))), ()
+        return Entry(policies=fields["policies"], groups=tuple(group.lower() for group in fields.get("groups", ()))), ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
         if "value" in self.members:

@@ -120,9 +120,9 @@ class Records(ABC, Generic[T]):
 
     async def known(self, ctx: HandlerContext, view: StorageView) -> T:
         """Load the record that the request path names. Raises NotFound."""
-        if (found := await self.load(view, self.named(ctx))) is None:
+        if (record := await self.load(view, self.named(ctx))) is None:
             raise NotFound(f"no {self._one} with this name exists")
-        return found
+        return record
 
     def put(self, view: StorageView, name: str, record: T) -> None:
         """Store a record."""
@@ -151,7 +151,7 @@ class Records(ABC, Generic[T]):
         return Response(warnings=tuple(warnings))
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        if (found := await self.load(view, self.named(ctx))) is not None:
+        if (record := await self.load(view, self.named(ctx))) is not None:
             view.delete(f"{self.folder}/{self.named(ctx)}")
-            await self.forget(ctx, view, found)
+            await self.forget(ctx, view, record)
         return Response()

@@ -68,8 +68,11 @@ class Roles(Records[T]):
         self._own, self._check, self._finish = members, check, finish
 
     async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
-        role, given = before or self.kind(), {name: ctx.data[name] for name in self._own if ctx.data[name] is not None}
-        role = msgspec.structs.replace(role, **given, params=role.params.changed(ctx.data, aliases=_OLDER))
+        role, updates = (
+            before or self.kind(),
+            {name: ctx.data[name] for name in self._own if ctx.data[name] is not None},
+        )
+        role = msgspec.structs.replace(role, **updates, params=role.params.changed(ctx.data, aliases=_OLDER))
         warnings = self._check(role)
         return role if self._finish is None else await self._finish(ctx, view, role), warnings
 

@@ -73,23 +73,23 @@ class Settings(Generic[T]):
 
     async def load(self, view: StorageView) -> T:
         """Return the record. Raises FailedPrecondition if there is none."""
-        found = await self.find(view)
-        if found is None:
+        settings = await self.find(view)
+        if settings is None:
             raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")
-        return found
+        return settings
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
-        found = await self.find(view)
-        if found is None:
+        settings = await self.find(view)
+        if settings is None:
             raise NotFound("the auth method is not configured")
-        return Response(data=self._show(found))
+        return Response(data=self._show(settings))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         before = await self.find(view)
         if self._stays is not None:
             ctx = completed(ctx, self._members, None if before is None else self._stays(before))
-        made = await self._make(ctx, view, before)
-        view.put(self._path, msgspec.msgpack.encode(made))
+        settings = await self._make(ctx, view, before)
+        view.put(self._path, msgspec.msgpack.encode(settings))
         return Response()
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002

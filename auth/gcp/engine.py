@@ -181,7 +181,14 @@ async def _said(
         keys = key_source.Config(jwks_url=f"{config.api}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
         said = await key_source.verified_claims(ctx, view, keys, token, kept="google")
         return said, _of_google(said)
-    account = next((one for one in role.bound_service_accounts if one == shown.get("sub") and one != "*"), "")
+    account = next(
+        (
+            bound_account
+            for bound_account in role.bound_service_accounts
+            if bound_account == shown.get("sub") and bound_account != "*"
+        ),
+        "",
+    )
     if role.type != "iam" or not account:
         raise LoginRejected("the JWT is self-signed, and bound_service_accounts does not name its service account")
     place = f"{config.api}/service_accounts/v1/jwk/{quote(account, safe='@')}"
@@ -202,13 +209,13 @@ async def _said(
 def _of_google(said: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the service account, and the instance if any, that a Google-signed JWT identifies."""
     email = str(said.get("email", "")) if said.get("email_verified") is True else ""
-    found = {"service_account_id": str(said.get("sub", "")), "service_account_email": email}
+    metadata = {"service_account_id": str(said.get("sub", "")), "service_account_email": email}
     google = said.get("google")
     instance = google.get("compute_engine") if isinstance(google, dict) else None
     if isinstance(instance, dict) and instance.get("instance_id"):
         names = ("instance_id", "instance_name", "project_id", "project_number", "zone")
-        return found | {name: str(instance.get(name, "")) for name in names}
-    return found | {"project_id": _project(email)}
+        return metadata | {name: str(instance.get(name, "")) for name in names}
+    return metadata | {"project_id": _project(email)}
 
 
 def _project(address: str) -> str:
@@ -219,12 +226,12 @@ def _project(address: str) -> str:
 
 def _audiences(said: Mapping[str, Any], role: str) -> tuple[str, ...]:
     """Return the accepted audiences for a role: vault/ROLE, with any URL prefix that the JWT uses."""
-    given = said.get("aud")
-    listed = given if isinstance(given, list) else [given]
+    claim = said.get("aud")
+    listed = claim if isinstance(claim, list) else [claim]
     wanted = f"vault/{role}"
-    return tuple(one for one in listed if isinstance(one, str) and f"/{one}".lower().endswith(f"/{wanted}")) or (
-        wanted,
-    )
+    return tuple(
+        audience for audience in listed if isinstance(audience, str) and f"/{audience}".lower().endswith(f"/{wanted}")
+    ) or (wanted,)
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
@@ -287,8 +294,12 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:  
 
 
 async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
-    given = ctx.data["custom_endpoint"]
-    places = {name: check_url(given[name], "custom_endpoint").rstrip("/") for name in given if given[name]}
+    custom_endpoint = ctx.data["custom_endpoint"]
+    places = {
+        name: check_url(custom_endpoint[name], "custom_endpoint").rstrip("/")
+        for name in custom_endpoint
+        if custom_endpoint[name]
+    }
     credentials = None if before is None else before.credentials
     if ctx.data["credentials"] is not None:
         credentials = gcp_instances.read_credentials(ctx.data["credentials"]) if ctx.data["credentials"] else None
@@ -331,7 +342,7 @@ _SETTINGS = Settings(
 class _Roles(Roles[Role]):
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
         """Return the response fields. bound_labels is an object, as in Vault."""
-        labels = dict(one.split(":", 1) for one in record.bound_labels)
+        labels = dict(label.split(":", 1) for label in record.bound_labels)
         return {**await super().shown(ctx, view, record), "bound_labels": labels}
 
 

@@ -33,16 +33,16 @@ class Credentials(Redacted, frozen=True, kw_only=True):
 def read_credentials(text: str) -> Credentials:
     """Parse a service account key file. Raises InvalidArgument."""
     try:
-        found = msgspec.json.decode(text, type=Credentials)
-        assertion(found, datetime.fromtimestamp(0))  # noqa: DTZ006  (any will do)
+        credentials = msgspec.json.decode(text, type=Credentials)
+        assertion(credentials, datetime.fromtimestamp(0))  # noqa: DTZ006  (any will do)
     except (msgspec.DecodeError, ValueError, TypeError, jwt.PyJWTError):
         # Not chained: the cause may quote the key.
         raise InvalidArgument(
             "credentials must be the JSON of a service account's key, with client_email, private_key and token_uri",
             field="credentials",
         ) from None
-    check_url(found.token_uri, "credentials")
-    return found
+    check_url(credentials.token_uri, "credentials")
+    return credentials
 
 
 def assertion(credentials: Credentials, now: datetime) -> str:
@@ -62,10 +62,10 @@ def access_token(credentials: Credentials, now: datetime) -> str:
     """Obtain an access token. Raises Unavailable."""
     body = urlencode({"grant_type": _GRANT, "assertion": assertion(credentials, now)})
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
-    found = fetch_json(_WHO, credentials.token_uri, "", body, form).get("access_token")
-    if not isinstance(found, str):
+    token = fetch_json(_WHO, credentials.token_uri, "", body, form).get("access_token")
+    if not isinstance(token, str):
         raise Unavailable("Google Cloud returned no access token for the credentials in config")
-    return found
+    return token
 
 
 class InstanceRef(NamedTuple):
@@ -85,13 +85,13 @@ def check(compute: str, token: str, shown: InstanceRef, labels: Sequence[str], g
     project = f"{compute}/compute/v1/projects/{quote(shown.project, safe=':')}"
     zone, name = quote(shown.zone, safe=""), quote(shown.name, safe="")
     headers = (("Authorization", f"Bearer {token}"),)
-    found = fetch_json(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
-    if str(found.get("id", "")) != shown.id:  # the name may have been reused
+    description = fetch_json(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
+    if str(description.get("id", "")) != shown.id:  # the name may have been reused
         raise LoginRejected("the instance does not exist in Google Cloud")
-    has = {f"{key}:{value}" for key, value in (found.get("labels") or {}).items()}
+    has = {f"{key}:{value}" for key, value in (description.get("labels") or {}).items()}
     if missing := [label for label in labels if label not in has]:
         raise LoginRejected(f"the instance lacks the label {missing[0]} of bound_labels")
-    own = str(found.get("selfLink", ""))
+    own = str(description.get("selfLink", ""))
     places = (f"zones/{zone}", f"regions/{zone.rpartition('-')[0]}")
     if groups and not any(
         own in _members(f"{project}/{place}", group, own, headers) for group in groups for place in places
@@ -102,6 +102,6 @@ def check(compute: str, token: str, shown: InstanceRef, labels: Sequence[str], g
 def _members(place: str, group: str, instance: str, headers: Sequence[tuple[str, str]]) -> Sequence[Any]:
     """List the members of an instance group, filtered to the given instance."""
     only = urlencode({"filter": f"instance eq {instance}"})
-    asked = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances?{only}"
-    found = fetch_json(_WHO, asked, "", "{}", headers, (404,)).get("items")
-    return [one.get("instance") for one in found or () if isinstance(one, dict)]
+    url = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances?{only}"
+    items = fetch_json(_WHO, url, "", "{}", headers, (404,)).get("items")
+    return [item.get("instance") for item in items or () if isinstance(item, dict)]

@@ -69,11 +69,11 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     if not (config.client_id and config.discovery_url):
         raise InvalidArgument("the auth method is not configured for OIDC logins: write oidc_client_id to its config")
     wanted = ctx.data["redirect_uri"]
-    if role is None or role.role_type != "oidc" or not any(_same(wanted, one) for one in role.allowed_redirect_uris):
+    if role is None or role.role_type != "oidc" or not any(_same(wanted, uri) for uri in role.allowed_redirect_uris):
         raise InvalidArgument(
             "the role does not exist, is not an OIDC role, or does not allow this redirect_uri", field="role"
         )
-    found = await key_source.described(ctx, view, config)
+    discovery = await key_source.described(ctx, view, config)
     state = State(
         client_nonce=ctx.data["client_nonce"],
         expires=int(ctx.now.timestamp()) + VALID_S,
@@ -83,7 +83,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         verifier=ctx.random_bytes(32).hex(),
     )
     challenge = base64.urlsafe_b64encode(hashlib.sha256(state.verifier.encode()).digest()).rstrip(b"=")
-    asked = {
+    parameters = {
         "response_type": "code",
         "client_id": config.client_id,
         "redirect_uri": wanted,
@@ -93,8 +93,8 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         "code_challenge": challenge.decode(),
         "code_challenge_method": "S256",
     }
-    place = check_url(str(found.get("authorization_endpoint", "")), "oidc_discovery_url")
-    return f"{place}{'&' if split(place, 'oidc_discovery_url').query else '?'}{urlencode(asked)}"
+    place = check_url(str(discovery.get("authorization_endpoint", "")), "oidc_discovery_url")
+    return f"{place}{'&' if split(place, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
 
 
 def scopes(role: Role) -> str:
@@ -135,10 +135,10 @@ async def exchanged(ctx: HandlerContext, view: StorageView, config: Config, stat
     }
     place = str((await key_source.described(ctx, view, config)).get("token_endpoint", ""))
     check_url(place, "oidc_discovery_url")
-    found = (await ctx.compute(posted, place, config, tuple(body.items()))).get("id_token")
-    if not isinstance(found, str):
+    id_token = (await ctx.compute(posted, place, config, tuple(body.items()))).get("id_token")
+    if not isinstance(id_token, str):
         raise LoginRejected("the provider returned no ID token for the authorization code")
-    return found
+    return id_token
 
 
 def posted(place: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:
@@ -156,9 +156,11 @@ def _same(wanted: str, allowed: str) -> bool:
     """
     if wanted == allowed:
         return True
-    one, other = split(wanted, "redirect_uri"), split(allowed, "allowed_redirect_uris")
+    requested, other = split(wanted, "redirect_uri"), split(allowed, "allowed_redirect_uris")
     if other.scheme != "http" or other.hostname not in LOOPBACK:
         return False
     host = f"[{other.hostname}]" if ":" in other.hostname else other.hostname
-    port = one.netloc.rpartition(":")[2]  # the rest is compared literally, because browsers parse URLs differently
+    port = requested.netloc.rpartition(":")[
+        2
+    ]  # the rest is compared literally, because browsers parse URLs differently
     return port.isdecimal() and other._replace(netloc=f"{host}:{port}").geturl() == wanted

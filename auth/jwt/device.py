@@ -38,12 +38,15 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     """Start a login and return the verification URL, user code, poll interval and state. Raises Unavailable."""
     place = await _endpoint(ctx, view, config, "device_authorization_endpoint")
     body = (("client_id", config.client_id), ("scope", browser.scopes(role)))
-    found = await ctx.compute(browser.posted, place, config, body)
+    response = await ctx.compute(browser.posted, place, config, body)
     try:
-        ends = int(ctx.now.timestamp()) + int(found["expires_in"])
-        state = State(client_nonce=ctx.data["client_nonce"], expires=ends, role=name, code=str(found["device_code"]))
-        shown = str(found.get("verification_uri_complete") or found["verification_uri"]), str(found["user_code"])
-        every_s = int(found.get("interval", _INTERVAL_S))
+        ends = int(ctx.now.timestamp()) + int(response["expires_in"])
+        state = State(client_nonce=ctx.data["client_nonce"], expires=ends, role=name, code=str(response["device_code"]))
+        shown = (
+            str(response.get("verification_uri_complete") or response["verification_uri"]),
+            str(response["user_code"]),
+        )
+        every_s = int(response.get("interval", _INTERVAL_S))
     except (KeyError, TypeError, ValueError):
         raise Unavailable(
             "the provider returned no device code: check that it allows the device flow for this client"
@@ -61,13 +64,13 @@ async def polled(ctx: HandlerContext, view: StorageView, config: Config) -> tupl
     state = browser.opened(ctx, config, State)
     place = await _endpoint(ctx, view, config, "token_endpoint")
     body = (("grant_type", _GRANT), ("device_code", state.code), ("client_id", config.client_id))
-    found = await ctx.compute(browser.posted, place, config, body)
-    problem = found.get("error")
+    response = await ctx.compute(browser.posted, place, config, body)
+    problem = response.get("error")
     if problem in ("authorization_pending", "slow_down"):
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
-    if not isinstance(found.get("id_token"), str):
+    if not isinstance(response.get("id_token"), str):
         raise LoginRejected("the provider denied the login, or the device code has expired")
-    return state.role, found["id_token"]
+    return state.role, response["id_token"]
 
 
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:

@@ -248,8 +248,8 @@ async def _explain(ctx: HandlerContext, view: StorageView) -> Response:
         login = await _recognised(ctx, view, await _config(view), _ROLES.named(ctx))
     except LoginRejected as refused:
         return Response(data={"accepted": False, "reason": str(refused)})
-    found = {"accepted": True, "reason": "", "user": login.alias, "groups": list(login.groups or ())}
-    return Response(data={**found, "policies": list(login.policies)})
+    explanation = {"accepted": True, "reason": "", "user": login.alias, "groups": list(login.groups or ())}
+    return Response(data={**explanation, "policies": list(login.policies)})
 
 
 def _role_name(given: str, config: Config) -> str:

@@ -23,8 +23,9 @@ def check_out(ref: str, folder: Path) -> Path:
     """Extract a commit into `folder`, and return the directory to prepend to PYTHONPATH."""
     done = subprocess.run(
         ["git", "-C", str(_ROOT), "archive", "--format=tar", f"{ref}^{{commit}}"],  # noqa: S607
-        capture_output=True, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        check=False,
+    )
     if done.returncode != 0:
         raise ServerError(f"cannot check out commit {ref} from {_ROOT}: {done.stderr.decode().strip()}")
     folder.mkdir()
@@ -36,8 +37,11 @@ def create_cluster(source: Path, folder: Path, nodes: int) -> None:
     """Create a local cluster's files with the older commit's code, so that the configuration matches that commit."""
     done = subprocess.run(
         [sys.executable, "-c", _CREATE, str(folder), str(nodes)],
-        env=environment(source), capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        env=environment(source),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if done.returncode != 0:
         raise ServerError(f"the older commit does not run with the installed packages: {done.stderr.strip()[-500:]}")
 
@@ -51,6 +55,8 @@ def commit() -> str:
     """Return the current commit, with `+` if the working tree is dirty, or an empty string outside a checkout."""
     done = subprocess.run(
         ["git", "-C", str(_ROOT), "describe", "--always", "--abbrev=40", "--dirty=+", "--exclude=*"],  # noqa: S607
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     return done.stdout.strip()

@@ -64,9 +64,10 @@ class GrpcCalls:
         if not self._access.encrypts:
             raise NotOffered("transit engine")
         request = logical_pb2.ExecuteRequest(
-            operation=logical_pb2.OPERATION_WRITE, path=ENCRYPT,
+            operation=logical_pb2.OPERATION_WRITE,
+            path=ENCRYPT,
             data=json.dumps({"batch_input": passwords(count)}).encode(),
-        )  # fmt: skip
+        )
 
         def wrong(answer: bytes) -> str:
             return "" if answer.count(b'"vault:v1:') == count else WRONG
@@ -110,10 +111,14 @@ class GrpcCalls:
             operation=logical_pb2.OPERATION_WRITE, path=path, data=json.dumps(given).encode()
         )
         return Call(
-            _EXECUTE, self._without_token, _framed(request),
-            wrong=lambda answer: "" if _token(answer) else WRONG, secrets=0,
-            then=then if then_get else None, patient=bool(then_get),
-        )  # fmt: skip
+            _EXECUTE,
+            self._without_token,
+            _framed(request),
+            wrong=lambda answer: "" if _token(answer) else WRONG,
+            secrets=0,
+            then=then if then_get else None,
+            patient=bool(then_get),
+        )
 
 
 def _headers(token: str) -> Headers:

@@ -67,10 +67,14 @@ class HttpCalls:
             return _in_turn(_headers(_token(answer)), then_get)
 
         return Call(
-            f"/v1/{path}".encode(), self._without_token, json.dumps(given).encode(),
-            wrong=lambda answer: "" if _token(answer) else WRONG, secrets=0,
-            then=then if then_get else None, patient=bool(then_get),
-        )  # fmt: skip
+            f"/v1/{path}".encode(),
+            self._without_token,
+            json.dumps(given).encode(),
+            wrong=lambda answer: "" if _token(answer) else WRONG,
+            secrets=0,
+            then=then if then_get else None,
+            patient=bool(then_get),
+        )
 
 
 def _headers(token: str) -> Headers:

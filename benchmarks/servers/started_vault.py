@@ -58,13 +58,19 @@ class StartedVault(VaultHttp):
         certificate = self._place.certs_dir.resolve() / node.node_id
         config = {
             "storage": {"raft": {"path": str(node.data_dir.resolve()), "node_id": node.node_id}},
-            "listener": {"tcp": {
-                "address": node.api_address, "cluster_address": node.cluster_address,
-                "tls_cert_file": f"{certificate}.crt", "tls_key_file": f"{certificate}.key",
-            }},
-            "api_addr": f"https://{node.api_address}", "cluster_addr": f"https://{node.cluster_address}",
-            "disable_mlock": True, "log_level": "error",
-        }  # fmt: skip
+            "listener": {
+                "tcp": {
+                    "address": node.api_address,
+                    "cluster_address": node.cluster_address,
+                    "tls_cert_file": f"{certificate}.crt",
+                    "tls_key_file": f"{certificate}.key",
+                }
+            },
+            "api_addr": f"https://{node.api_address}",
+            "cluster_addr": f"https://{node.cluster_address}",
+            "disable_mlock": True,
+            "log_level": "error",
+        }
         node.data_dir.mkdir(exist_ok=True)
         (node.directory / "vault.json").write_text(json.dumps(config))
         with node.log_file.open("wb") as log:
@@ -73,9 +79,11 @@ class StartedVault(VaultHttp):
                     [program, "server", "-config=vault.json"],
                     cwd=node.directory,  # the audit device has one relative path, the same on all nodes
                     env={"PATH": os.environ["PATH"], "HOME": str(node.directory.resolve()), "CHECKPOINT_DISABLE": "1"},
-                    stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
                 )
-            )  # fmt: skip
+            )
 
     def _form(self) -> str:
         """Initialize the first node, join the others, enable auditing, and return the root token."""

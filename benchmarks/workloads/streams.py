@@ -100,16 +100,23 @@ STREAMS = (
     stream("write-heavy", "5 reads to 95 writes", _mixed(0.05)),
     stream("batch-get", f"read {BATCH} secrets with one request", _batches, at_once_max=8),
     stream(
-        "encrypt", f"encrypt {ENCRYPTED:,} passwords with one request",
-        lambda calls, _chance: [calls.encrypt_many(ENCRYPTED)], at_once_max=4,
+        "encrypt",
+        f"encrypt {ENCRYPTED:,} passwords with one request",
+        lambda calls, _chance: [calls.encrypt_many(ENCRYPTED)],
+        at_once_max=4,
     ),
     stream(
-        "list", f"list a folder of {IN_A_FOLDER:,} names, page after page",
-        lambda calls, _chance: [calls.list(folder(0), IN_A_FOLDER)], secrets=IN_A_FOLDER, at_once_max=8,
+        "list",
+        f"list a folder of {IN_A_FOLDER:,} names, page after page",
+        lambda calls, _chance: [calls.list(folder(0), IN_A_FOLDER)],
+        secrets=IN_A_FOLDER,
+        at_once_max=8,
     ),
     stream("login", "machines log in with a role id and a secret id", lambda calls, _chance: [calls.login_machine()]),
     stream(
-        "login-password", "people log in with a password, which is slow to work out on purpose",
-        lambda calls, _chance: [calls.login_person()], at_once_max=4,
+        "login-password",
+        "people log in with a password, which is slow to work out on purpose",
+        lambda calls, _chance: [calls.login_person()],
+        at_once_max=4,
     ),
-)  # fmt: skip
+)

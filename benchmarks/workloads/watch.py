@@ -81,7 +81,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
             raise ServerError(f"{server.name} did not establish {WATCHERS:,} watches within {_STANDING_S:.0f} s")
 
         def go(seconds: float) -> Done:
-            """Write sequentially. An operation is one notification of one watcher, timed from when the write was sent."""
+            """Write sequentially. An operation is one watcher's notification, timed from when the write was sent."""
             latencies: list[int] = []
             failures: Counter[str] = Counter()
             began, cpu_began = time.perf_counter(), time.process_time()

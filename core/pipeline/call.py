@@ -145,7 +145,7 @@ class Call:
         "unauthenticated",
         "use_claim",
         "without_primary",
-    )  # fmt: skip
+    )
 
     def __init__(self, request: Request, deadline: Deadline, trail: AuditTrail) -> None:
         self.request = request

@@ -52,8 +52,10 @@ class Account:
 
     async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request for a path in the mount, omitting parameters that are None. Raises as `Core.handle`."""
-        given = {name: value for name, value in (data or {}).items() if value is not None}
-        request = request_of(self._call, operation, f"{self.places.secrets}/{path}", given, needs=VERSIONED_SECRETS)
+        parameters = {name: value for name, value in (data or {}).items() if value is not None}
+        request = request_of(
+            self._call, operation, f"{self.places.secrets}/{path}", parameters, needs=VERSIONED_SECRETS
+        )
         return data_of(await self._handle(request))
 
     async def ask_cluster(self, path: str) -> dict[str, Any]:
@@ -85,11 +87,11 @@ class Account:
         name, suffix = without_suffix(whole)
         if suffix:
             try:
-                found = await read(path_of(name))
+                secret = await read(path_of(name))
             except NotFound:
-                found = {}
-            if found and suffix_of((found.get("secret") or found)["id"]) == suffix:
-                return path_of(name), found
+                secret = {}
+            if secret and suffix_of((secret.get("secret") or secret)["id"]) == suffix:
+                return path_of(name), secret
         return path_of(whole), await read(path_of(whole))  # a partial ARN, without the suffix
 
     def shown(self, path: str, secret: dict[str, Any]) -> dict[str, Any]:

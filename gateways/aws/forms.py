@@ -66,9 +66,9 @@ class Value(Form, frozen=True, kw_only=True):
 
 def tags_of(tags: tuple[Tag, ...]) -> dict[str, str]:
     """Return the tags by key. Raises InvalidArgument for duplicate keys and for the reserved prefix "aws:"."""
-    found = {tag.key: tag.value for tag in tags}
-    if len(found) != len(tags):
+    by_key = {tag.key: tag.value for tag in tags}
+    if len(by_key) != len(tags):
         raise aws_error(INVALID_PARAMETER, "Tags contains a duplicate key")
-    if any(key.lower().startswith("aws:") for key in found):
+    if any(key.lower().startswith("aws:") for key in by_key):
         raise aws_error(INVALID_PARAMETER, 'tag keys must not begin with "aws:"')
-    return found
+    return by_key

@@ -56,47 +56,51 @@ class _Batch(Form, frozen=True, kw_only=True):
 
 async def list_secrets(account: Account) -> dict[str, Any]:
     """ListSecrets."""
-    asked = account.members(_List)
-    after, limit = page_after(asked.next_token), asked.max_results
-    deleted = None if asked.include_planned_deletion else False
-    known = None if after.startswith(_AS_STORED) else await _fetch_all(account, asked.filters, deleted=deleted)
+    params = account.members(_List)
+    after, limit = page_after(params.next_token), params.max_results
+    deleted = None if params.include_planned_deletion else False
+    known = None if after.startswith(_AS_STORED) else await _fetch_all(account, params.filters, deleted=deleted)
     if known is not None:
-        page, more = _sorted_page(known, asked.sort_by, after, limit, newest_first=asked.sort_order == "desc")
+        page, more = _sorted_page(known, params.sort_by, after, limit, newest_first=params.sort_order == "desc")
     elif after and not after.startswith(_AS_STORED):
         raise aws_error(
             "InvalidNextTokenException",
             f"the number of secrets now exceeds {SORTED_MAX}: restart the list from its first page",
         )
     else:
-        page, last = await _page(account, asked.filters, after.removeprefix(_AS_STORED), limit, deleted=deleted)
+        page, last = await _page(account, params.filters, after.removeprefix(_AS_STORED), limit, deleted=deleted)
         more = last and _AS_STORED + last
     shown = [
-        entry(account, one["name"], one) | without_none(SecretVersionsToStages=stages_by_version(one) or None)
-        for one in page
+        entry(account, secret["name"], secret) | without_none(SecretVersionsToStages=stages_by_version(secret) or None)
+        for secret in page
     ]
     return {"SecretList": shown} | without_none(NextToken=encode_page_token(more) if more else None)
 
 
 async def batch_get(account: Account) -> dict[str, Any]:
     """BatchGetSecretValue."""
-    asked = account.members(_Batch)
-    if bool(asked.filters) == (asked.secret_id_list is not None):
+    params = account.members(_Batch)
+    if bool(params.filters) == (params.secret_id_list is not None):
         raise aws_error(INVALID_PARAMETER, "send either SecretIdList or Filters, not both")
     more = ""
-    if asked.secret_id_list is None:
-        page, more = await _page(account, asked.filters, page_after(asked.next_token), asked.max_results, deleted=False)
-        ids = [name_of(one["name"]) for one in page]
+    if params.secret_id_list is None:
+        page, more = await _page(
+            account, params.filters, page_after(params.next_token), params.max_results, deleted=False
+        )
+        ids = [name_of(secret["name"]) for secret in page]
     else:
-        ids = list(asked.secret_id_list)
-    found, errors = [], []
+        ids = list(params.secret_id_list)
+    values, errors = [], []
     for secret_id in ids:
         try:
-            found.append(await value_of(account, secret_id))
+            values.append(await value_of(account, secret_id))
         except (Fatal, Unavailable, Overloaded, OutcomeUnknown):
             raise
         except HoldfastError as error:
             errors.append({"SecretId": secret_id, "ErrorCode": code_of(error), "Message": message_of(error)})
-    return {"SecretValues": found, "Errors": errors} | without_none(NextToken=encode_page_token(more) if more else None)
+    return {"SecretValues": values, "Errors": errors} | without_none(
+        NextToken=encode_page_token(more) if more else None
+    )
 
 
 _AS_STORED = "+/"
@@ -105,13 +109,13 @@ _AS_STORED = "+/"
 
 async def _fetch_all(account: Account, filters: Filters, *, deleted: bool | None) -> list[dict[str, Any]] | None:
     """Return all matching secrets; None if there are too many to sort."""
-    found: list[dict[str, Any]] = []
+    secrets: list[dict[str, Any]] = []
     after = ""
     for _ in range(SORTED_MAX // _FETCH_SIZE):
         page, after = await _fetch_page(account, after, _FETCH_SIZE, deleted=deleted)
-        found += page
+        secrets += page
         if not after:
-            return [one for one in found if _matches_all(one, account, filters)]
+            return [secret for secret in secrets if _matches_all(secret, account, filters)]
     return None
 
 
@@ -119,23 +123,23 @@ async def _page(
     account: Account, filters: Filters, after: str, limit: int, *, deleted: bool | None
 ) -> tuple[list[dict[str, Any]], str]:
     """Return a page in storage order and the next page's cursor. As in AWS, a page may be empty."""
-    found: list[dict[str, Any]] = []
+    matches: list[dict[str, Any]] = []
     for _ in range(_PAGES_MAX):
         page, after = await _fetch_page(account, after, limit, deleted=deleted)
-        found = [one for one in page if _matches_all(one, account, filters)]
-        if found or not after:
+        matches = [secret for secret in page if _matches_all(secret, account, filters)]
+        if matches or not after:
             break
-    return found, after
+    return matches, after
 
 
 async def _fetch_page(
     account: Account, after: str, limit: int, *, deleted: bool | None
 ) -> tuple[list[dict[str, Any]], str]:
-    given = {"details": True, "recursive": True, "filtered": True}
-    found = await account.ask(
-        Operation.LIST, "metadata", {**given, "deleted": deleted, "after": after or None, "limit": limit}
+    options = {"details": True, "recursive": True, "filtered": True}
+    response = await account.ask(
+        Operation.LIST, "metadata", {**options, "deleted": deleted, "after": after or None, "limit": limit}
     )
-    return found["secrets"], found["next"]
+    return response["secrets"], response["next"]
 
 
 def _sorted_page(
@@ -155,7 +159,7 @@ def _sorted_page(
 
 
 def _matches_all(secret: dict[str, Any], account: Account, filters: Filters) -> bool:
-    return all(_matches(one, _attributes(secret, account, one.key)) for one in filters)
+    return all(_matches(filter_, _attributes(secret, account, filter_.key)) for filter_ in filters)
 
 
 def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]:

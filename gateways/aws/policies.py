@@ -34,18 +34,18 @@ class _Validate(Form, frozen=True, kw_only=True):
 
 async def put(account: Account) -> dict[str, Any]:
     """PutResourcePolicy."""
-    asked = account.members(_Put)
-    path, shown = await _resolve(account, asked)
-    given = {"policy": asked.resource_policy, "block_public": asked.block_public_policy}
-    await account.ask(Operation.UPDATE, f"resource-policy/{path}", given)
+    params = account.members(_Put)
+    path, shown = await _resolve(account, params)
+    data = {"policy": params.resource_policy, "block_public": params.block_public_policy}
+    await account.ask(Operation.UPDATE, f"resource-policy/{path}", data)
     return shown
 
 
 async def get(account: Account) -> dict[str, Any]:
     """GetResourcePolicy."""
     path, shown = await _resolve(account, account.members(_Named))
-    found = await account.ask(Operation.READ, f"resource-policy/{path}")
-    return shown | without_none(ResourcePolicy=found["policy"])
+    response = await account.ask(Operation.READ, f"resource-policy/{path}")
+    return shown | without_none(ResourcePolicy=response["policy"])
 
 
 async def delete(account: Account) -> dict[str, Any]:
@@ -58,20 +58,20 @@ async def delete(account: Account) -> dict[str, Any]:
 async def list_names(account: Account) -> dict[str, Any]:
     """ListResourcePolicies."""
     path, _ = await _resolve(account, account.members(_Named))
-    found = await account.ask(Operation.READ, f"resource-policy/{path}")
-    return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if found["policy"] else []}
+    response = await account.ask(Operation.READ, f"resource-policy/{path}")
+    return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if response["policy"] else []}
 
 
 async def validate(account: Account) -> dict[str, Any]:
     """ValidateResourcePolicy."""
-    asked = account.members(_Validate)
-    found = await account.ask(Operation.UPDATE, "validate-resource-policy", {"policy": asked.resource_policy})
-    errors = [{"CheckName": one["check"], "ErrorMessage": one["message"]} for one in found["errors"]]
+    params = account.members(_Validate)
+    response = await account.ask(Operation.UPDATE, "validate-resource-policy", {"policy": params.resource_policy})
+    errors = [{"CheckName": error["check"], "ErrorMessage": error["message"]} for error in response["errors"]]
     return {"PolicyValidationPassed": not errors, "ValidationErrors": errors}
 
 
 async def _resolve(account: Account, asked: _Named) -> tuple[str, dict[str, Any]]:
     if asked.policy_name != DEFAULT:
         raise aws_error(INVALID_PARAMETER, "a secret has only one resource policy, whose PolicyName is default")
-    path, found = await account.found(asked.secret_id, account.described)
-    return path, {**account.shown(path, found), "PolicyName": DEFAULT}
+    path, secret = await account.found(asked.secret_id, account.described)
+    return path, {**account.shown(path, secret), "PolicyName": DEFAULT}

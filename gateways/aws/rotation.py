@@ -30,29 +30,29 @@ class _Rotate(ById, frozen=True, kw_only=True):
 
 async def rotate(account: Account) -> dict[str, Any]:
     """RotateSecret."""
-    asked = account.members(_Rotate)
-    path, found = await account.found(asked.secret_id, account.described)
-    rules, shown = asked.rotation_rules, account.shown(path, found)
+    params = account.members(_Rotate)
+    path, secret = await account.found(params.secret_id, account.described)
+    rules, shown = params.rotation_rules, account.shown(path, secret)
     if rules.automatically_after_days and rules.schedule_expression:
         raise aws_error(INVALID_PARAMETER, "send either AutomaticallyAfterDays or ScheduleExpression, not both")
-    given = {
-        "rotator": asked.rotation_lambda_arn or None,
+    data = {
+        "rotator": params.rotation_lambda_arn or None,
         "after_days": rules.automatically_after_days,
         "schedule": rules.schedule_expression,
         "window_hours": int(rules.duration[:-1]) if rules.duration else None,
-        "immediately": asked.rotate_immediately,
-        "version_id": asked.client_request_token,
+        "immediately": params.rotate_immediately,
+        "version_id": params.client_request_token,
         "known_as": shown["ARN"],
     }
-    begun = await account.ask(Operation.UPDATE, f"rotation/{path}", given)
+    begun = await account.ask(Operation.UPDATE, f"rotation/{path}", data)
     return shown | without_none(VersionId=begun["version_id"] or None)
 
 
 async def cancel(account: Account) -> dict[str, Any]:
     """CancelRotateSecret."""
-    path, found = await account.found(account.members(ById).secret_id, account.described)
+    path, secret = await account.found(account.members(ById).secret_id, account.described)
     stopped = await account.ask(Operation.DELETE, f"rotation/{path}")
-    return account.shown(path, found) | without_none(VersionId=stopped.get("version_id") or None)
+    return account.shown(path, secret) | without_none(VersionId=stopped.get("version_id") or None)
 
 
 def rotation_of(rotation: dict[str, Any] | None) -> dict[str, Any]:

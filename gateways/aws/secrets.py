@@ -90,22 +90,22 @@ class _UntagResource(ById, frozen=True, kw_only=True):
 
 async def create(account: Account) -> dict[str, Any]:
     """CreateSecret."""
-    asked = account.members(_Create)
-    path, tags = path_of(check_name(asked.name)), tags_of(asked.tags)
-    regions = regions_of(account, asked.add_replica_regions or ())
+    params = account.members(_Create)
+    path, tags = path_of(check_name(params.name)), tags_of(params.tags)
+    regions = regions_of(account, params.add_replica_regions or ())
     settings = {
         "max_versions": VERSIONS_KEPT,
-        "description": asked.description,
+        "description": params.description,
         "replicas": regions or None,
-        "key": account.places.key_of(asked.kms_key_id) if asked.kms_key_id else None,
+        "key": account.places.key_of(params.kms_key_id) if params.kms_key_id else None,
     }
     try:
-        if asked.given:
-            response = await _write(account, path, asked, settings=settings, tags=tags, options={"exists": False})
+        if params.given:
+            response = await _write(account, path, params, settings=settings, tags=tags, options={"exists": False})
             del response["VersionStages"]
         else:
-            given = {**settings, "tags": tags or None, "exists": False, "details": True}
-            response = account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", given))
+            fields = {**settings, "tags": tags or None, "exists": False, "details": True}
+            response = account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
     except FailedPrecondition as error:
         if error.details.get("kind") != DELETED:
             raise
@@ -117,8 +117,8 @@ async def create(account: Account) -> dict[str, Any]:
 
 async def get_value(account: Account) -> dict[str, Any]:
     """GetSecretValue."""
-    asked = account.members(_Get)
-    return await value_of(account, asked.secret_id, version_id=asked.version_id, stage=asked.version_stage)
+    params = account.members(_Get)
+    return await value_of(account, params.secret_id, version_id=params.version_id, stage=params.version_stage)
 
 
 async def value_of(account: Account, secret_id: str, **version: str | None) -> dict[str, Any]:
@@ -127,12 +127,12 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
     async def read(path: str) -> dict[str, Any]:
         return await account.ask(Operation.READ, f"data/{path}", {"details": True, ACCESSED: True, **version})
 
-    path, found = await account.found(secret_id, read)
-    metadata = found["metadata"]
+    path, secret = await account.found(secret_id, read)
+    metadata = secret["metadata"]
     return {
-        **account.shown(path, found["secret"]),
+        **account.shown(path, secret["secret"]),
         "VersionId": metadata["version_id"],
-        **({"SecretString": found["text"]} if "text" in found else {"SecretBinary": found["binary"]}),
+        **({"SecretString": secret["text"]} if "text" in secret else {"SecretBinary": secret["binary"]}),
         **({"VersionStages": metadata["stages"]} if metadata["stages"] else {}),
         "CreatedDate": unix_time(metadata["created_time"]),
     }
@@ -140,34 +140,34 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
 
 async def put_value(account: Account) -> dict[str, Any]:
     """PutSecretValue."""
-    asked = account.members(_Put)
-    if not asked.given:
+    params = account.members(_Put)
+    if not params.given:
         raise aws_error(INVALID_REQUEST, "SecretString or SecretBinary is required")
-    path = await account.path(asked.secret_id)
-    return await _write(account, path, asked, stages=asked.version_stages, options={"exists": True})
+    path = await account.path(params.secret_id)
+    return await _write(account, path, params, stages=params.version_stages, options={"exists": True})
 
 
 async def update(account: Account) -> dict[str, Any]:
     """UpdateSecret."""
-    asked = account.members(_Update)
-    path = await account.path(asked.secret_id)
-    settings = {"description": asked.description}
-    if asked.kms_key_id is not None:
-        settings["key"] = account.places.key_of(asked.kms_key_id)
-    if asked.given:
-        response = await _write(account, path, asked, settings=settings, options={"exists": True})
+    params = account.members(_Update)
+    path = await account.path(params.secret_id)
+    settings = {"description": params.description}
+    if params.kms_key_id is not None:
+        settings["key"] = account.places.key_of(params.kms_key_id)
+    if params.given:
+        response = await _write(account, path, params, settings=settings, options={"exists": True})
         del response["VersionStages"]
         return response
-    given = {**settings, "exists": True, "details": True}
-    return account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", given))
+    fields = {**settings, "exists": True, "details": True}
+    return account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:
     """Write a version."""
     value.checked()
-    settings = {name: one for name, one in members.pop("settings", {}).items() if one is not None}
+    settings = {name: setting for name, setting in members.pop("settings", {}).items() if setting is not None}
     binary = None if value.secret_binary is None else base64.b64encode(value.secret_binary).decode()
-    given = {
+    data = {
         "text": value.secret_string,
         "binary": binary,
         "version_id": value.client_request_token,
@@ -175,20 +175,20 @@ async def _write(account: Account, path: str, value: Value, **members: Any) -> d
         "details": True,
         **members,
     }
-    found = await account.ask(Operation.UPDATE, f"data/{path}", given)
+    response = await account.ask(Operation.UPDATE, f"data/{path}", data)
     return {
-        **account.shown(path, found["secret"]),
-        "VersionId": found["version_id"],
-        "VersionStages": found["stages"],
+        **account.shown(path, response["secret"]),
+        "VersionId": response["version_id"],
+        "VersionStages": response["stages"],
     }
 
 
 async def describe(account: Account) -> dict[str, Any]:
     """DescribeSecret."""
-    path, found = await account.found(account.members(ById).secret_id, account.described)
-    replicas = await statuses(account, found)
-    return entry(account, path, found) | without_none(
-        VersionIdsToStages=stages_by_version(found) or None,
+    path, secret = await account.found(account.members(ById).secret_id, account.described)
+    replicas = await statuses(account, secret)
+    return entry(account, path, secret) | without_none(
+        VersionIdsToStages=stages_by_version(secret) or None,
         PrimaryRegion=account.places.region if replicas else None,
         ReplicationStatus=replicas or None,
     )
@@ -209,26 +209,26 @@ def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]
 
 def stages_by_version(secret: dict[str, Any]) -> dict[str, list[str]]:
     """Return the stage labels of each version that has any."""
-    found: dict[str, list[str]] = {}
+    by_version: dict[str, list[str]] = {}
     for label, version_id in sorted(secret["stages"].items()):
-        found.setdefault(version_id, []).append(label)
-    return found
+        by_version.setdefault(version_id, []).append(label)
+    return by_version
 
 
 async def delete(account: Account) -> dict[str, Any]:
     """DeleteSecret."""
-    asked = account.members(_Delete)
-    days, force = asked.recovery_window_in_days, asked.force_delete_without_recovery
+    params = account.members(_Delete)
+    days, force = params.recovery_window_in_days, params.force_delete_without_recovery
     if force and days is not None:
         raise aws_error(INVALID_PARAMETER, "send either RecoveryWindowInDays or ForceDeleteWithoutRecovery, not both")
     if days is not None and not 7 <= days <= 30:
         raise aws_error(INVALID_PARAMETER, "RecoveryWindowInDays must be 7 to 30")
     if force:
-        return await _purge(account, asked.secret_id)
-    path, found = await account.found(asked.secret_id, account.described)
-    _check_unreplicated(found)
+        return await _purge(account, params.secret_id)
+    path, secret = await account.found(params.secret_id, account.described)
+    _check_unreplicated(secret)
     deleted = await account.ask(Operation.DELETE, f"metadata/{path}", {"recovery_window": (days or 30) * DAY_S})
-    return {**account.shown(path, found), "DeletionDate": unix_time(deleted["purge_time"])}
+    return {**account.shown(path, secret), "DeletionDate": unix_time(deleted["purge_time"])}
 
 
 def _check_unreplicated(secret: dict[str, Any]) -> None:
@@ -239,14 +239,14 @@ def _check_unreplicated(secret: dict[str, Any]) -> None:
 async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
     """Permanently delete a secret. A missing secret is not an error."""
     try:
-        path, found = await account.found(secret_id, account.described)
-        _check_unreplicated(found)
+        path, secret = await account.found(secret_id, account.described)
+        _check_unreplicated(secret)
         await account.ask(Operation.UPDATE, f"purge/{path}")
     except NotFound as error:
         if error.details or secret_id.startswith("arn:"):
             raise
-        path, found = path_of(secret_id), {"id": ""}
-    return {**account.shown(path, found), "DeletionDate": account.now.timestamp()}
+        path, secret = path_of(secret_id), {"id": ""}
+    return {**account.shown(path, secret), "DeletionDate": account.now.timestamp()}
 
 
 async def restore(account: Account) -> dict[str, Any]:
@@ -257,39 +257,41 @@ async def restore(account: Account) -> dict[str, Any]:
 
 async def move_stage(account: Account) -> dict[str, Any]:
     """UpdateSecretVersionStage."""
-    asked = account.members(_MoveStage)
-    path = await account.path(asked.secret_id)
-    given = {
-        "stage": asked.version_stage,
-        "move_to": asked.move_to_version_id,
-        "remove_from": asked.remove_from_version_id,
+    params = account.members(_MoveStage)
+    path = await account.path(params.secret_id)
+    data = {
+        "stage": params.version_stage,
+        "move_to": params.move_to_version_id,
+        "remove_from": params.remove_from_version_id,
     }
-    return account.shown(path, await account.ask(Operation.UPDATE, f"stages/{path}", given))
+    return account.shown(path, await account.ask(Operation.UPDATE, f"stages/{path}", data))
 
 
 async def list_versions(account: Account) -> dict[str, Any]:
     """ListSecretVersionIds."""
-    asked = account.members(_ListVersions)
-    path, found = await account.found(asked.secret_id, account.described)
-    after = page_after(asked.next_token) or "0"
+    params = account.members(_ListVersions)
+    path, secret = await account.found(params.secret_id, account.described)
+    after = page_after(params.next_token) or "0"
     if not (after.isascii() and after.isdecimal()):
         raise aws_error("InvalidNextTokenException", "NextToken is invalid: send the NextToken of the previous page")
     versions = [
-        one
-        for one in found["versions"]
-        if one["version"] > int(after) and not one["destroyed"] and (one["stages"] or asked.include_deprecated)
+        version
+        for version in secret["versions"]
+        if version["version"] > int(after)
+        and not version["destroyed"]
+        and (version["stages"] or params.include_deprecated)
     ]
-    page = versions[: asked.max_results]
+    page = versions[: params.max_results]
     more = encode_page_token(str(page[-1]["version"])) if len(versions) > len(page) else None
     shown = [
         without_none(
-            VersionId=one["version_id"],
-            VersionStages=one["stages"] or None,
-            CreatedDate=unix_time(one["created_time"]),
+            VersionId=version["version_id"],
+            VersionStages=version["stages"] or None,
+            CreatedDate=unix_time(version["created_time"]),
         )
-        for one in page
+        for version in page
     ]
-    return {**account.shown(path, found), "Versions": shown} | without_none(NextToken=more)
+    return {**account.shown(path, secret), "Versions": shown} | without_none(NextToken=more)
 
 
 def page_after(token: str | None) -> str:
@@ -304,15 +306,15 @@ def page_after(token: str | None) -> str:
 
 async def tag(account: Account) -> dict[str, Any]:
     """TagResource."""
-    asked = account.members(_TagResource)
-    path = await account.path(asked.secret_id)
-    await account.ask(Operation.PATCH, f"metadata/{path}", {"tags": tags_of(asked.tags)})
+    params = account.members(_TagResource)
+    path = await account.path(params.secret_id)
+    await account.ask(Operation.PATCH, f"metadata/{path}", {"tags": tags_of(params.tags)})
     return {}
 
 
 async def untag(account: Account) -> dict[str, Any]:
     """UntagResource."""
-    asked = account.members(_UntagResource)
-    path = await account.path(asked.secret_id)
-    await account.ask(Operation.PATCH, f"metadata/{path}", {"tags": dict.fromkeys(asked.tag_keys)})
+    params = account.members(_UntagResource)
+    path = await account.path(params.secret_id)
+    await account.ask(Operation.PATCH, f"metadata/{path}", {"tags": dict.fromkeys(params.tag_keys)})
     return {}

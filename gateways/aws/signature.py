@@ -58,19 +58,19 @@ def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, bo
     authorization = _one(headers, b"authorization")
     if not authorization:
         raise aws_error("MissingAuthenticationTokenException", "the request is not signed: configure an access key")
-    found = _FORM.fullmatch(authorization)
-    if found is None:
+    match = _FORM.fullmatch(authorization)
+    if match is None:
         raise aws_error("IncompleteSignatureException", f"the Authorization header is not in the format of {ALGORITHM}")
-    if found["service"] != SERVICE:
+    if match["service"] != SERVICE:
         raise aws_error("InvalidSignatureException", f"the request is signed for a service other than {SERVICE}")
-    names = found["headers"].split(";")
+    names = match["headers"].split(";")
     unsigned = {name.decode("latin-1") for name, _ in headers if name == b"host" or name.startswith(b"x-amz-")}
     if not unsigned <= set(names) or "host" not in names:
         raise aws_error("InvalidSignatureException", "Host and all headers that begin with X-Amz- must be signed")
     if len(set(names)) < len(names):
         raise aws_error("IncompleteSignatureException", "SignedHeaders names a header twice")
     moment = _one(headers, b"x-amz-date")
-    _check_time(moment, found["day"], now)
+    _check_time(moment, match["day"], now)
     by_name: dict[str, list[tuple[bytes, bytes]]] = {}  # avoids quadratic time with a thousand headers
     for name, value in headers:
         by_name.setdefault(name.decode("latin-1"), []).append((name, value))
@@ -81,29 +81,29 @@ def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, bo
             query.decode("latin-1"),
             *(f"{name}:{_one(by_name.get(name, ()), name.encode())}" for name in names),
             "",
-            found["headers"],
+            match["headers"],
             hashlib.sha256(body).hexdigest(),
         )
     )
-    scope = (found["day"], found["region"], found["service"])
+    scope = (match["day"], match["region"], match["service"])
     digest = hashlib.sha256(canonical.encode("latin-1")).hexdigest()
     return Signature(
-        key_id=found["key"],
+        key_id=match["key"],
         token=_one(headers, b"x-amz-security-token"),
         scope=scope,
         text="\n".join((ALGORITHM, moment, "/".join((*scope, "aws4_request")), digest)),
-        signature=found["signature"],
+        signature=match["signature"],
     )
 
 
 def _check_time(moment: str, day: str, now: datetime) -> None:
     try:
-        made = datetime.strptime(moment, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+        signed_at = datetime.strptime(moment, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
     except ValueError:
         raise aws_error("IncompleteSignatureException", "the X-Amz-Date header is not a valid ISO 8601 time") from None
-    if abs(now - made) > SKEW:
+    if abs(now - signed_at) > SKEW:
         # Clients match the first words, correct their clock from the Date header, and retry.
-        early = "Signature not yet current" if made > now else "Signature expired"
+        early = "Signature not yet current" if signed_at > now else "Signature expired"
         raise aws_error(
             "InvalidSignatureException",
             f"{early}: {moment} differs by more than 5 minutes from the node's time, {now:%Y%m%dT%H%M%SZ}",

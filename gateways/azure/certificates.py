@@ -82,17 +82,17 @@ async def serve(vault: Vault) -> AzureResponse:
         case "POST", [name, "create"]:
             new = vault.asked.members(ChangedCertificate)
             await _check_free(vault, name)
-            given = {**policies.to_engine(new.policy), **new.said()}
-            found = await vault.ask(Operation.UPDATE, f"{mount}/certificates/{name}", given)
+            data = {**policies.to_engine(new.policy), **new.said()}
+            response = await vault.ask(Operation.UPDATE, f"{mount}/certificates/{name}", data)
             # Clients fetch the result only after polling, so report "inProgress" even if the operation is complete.
-            return _operation(vault, name, {**found, "status": "inProgress"}, status=202)
+            return _operation(vault, name, {**response, "status": "inProgress"}, status=202)
         case "POST", [name, "import"]:
             return await _import(vault, name)
         case "DELETE", [name]:
             return _bundle(vault, await vault.ask(Operation.DELETE, f"{mount}/certificates/{name}"))
         case "POST", [name, "backup"]:
-            found = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
-            return AzureResponse(200, {"value": from_base64(found["backup"])})
+            response = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
+            return AzureResponse(200, {"value": from_base64(response["backup"])})
         case _, [name, "policy"]:
             return await _policy(vault, name)
         case _, [name, "pending"] | [name, "pending", "merge"]:
@@ -131,17 +131,17 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
 async def as_secret(vault: Vault, name: str, version: str) -> AzureResponse:
     """Return a certificate with its private key, which Azure exposes as a secret."""
     path = f"{vault.places.certificates}/managed/private/{name}/{version or LATEST}"
-    found = await vault.ask(Operation.READ, path, {"without_key": True})
+    response = await vault.ask(Operation.READ, path, {"without_key": True})
     return AzureResponse(
         200,
         {
-            "value": found["value"],
-            "contentType": found["content_type"],
-            "id": vault.url("secrets", name, found["id"]),
-            "kid": vault.url("keys", name, found["id"]),
+            "value": response["value"],
+            "contentType": response["content_type"],
+            "id": vault.url("secrets", name, response["id"]),
+            "kid": vault.url("keys", name, response["id"]),
             "managed": True,
-            "attributes": attributes_of(found),
-            "tags": found["tags"],
+            "attributes": attributes_of(response),
+            "tags": response["tags"],
         },
     )
 
@@ -171,10 +171,8 @@ async def _exists(vault: Vault, path: str) -> bool:
 async def _import(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(ImportedCertificate)
     await _check_free(vault, name)
-    given = {**policies.to_engine(new.policy), **new.said(), "bundle": new.value, "password": new.pwd}
-    return _bundle(
-        vault, await vault.ask(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", given)
-    )
+    data = {**policies.to_engine(new.policy), **new.said(), "bundle": new.value, "password": new.pwd}
+    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", data))
 
 
 async def _policy(vault: Vault, name: str) -> AzureResponse:
@@ -183,8 +181,8 @@ async def _policy(vault: Vault, name: str) -> AzureResponse:
         return AzureResponse(200, policies.from_engine(await vault.ask(Operation.READ, path), url))
     if vault.asked.method != "PATCH":
         raise unsupported_path()
-    given = policies.to_engine(vault.asked.members(Policy))
-    return AzureResponse(200, policies.from_engine(await vault.ask(Operation.UPDATE, path, given), url))
+    data = policies.to_engine(vault.asked.members(Policy))
+    return AzureResponse(200, policies.from_engine(await vault.ask(Operation.UPDATE, path, data), url))
 
 
 async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
@@ -192,9 +190,9 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
     if merges:
         if method != "POST":
             raise unsupported_path()
-        given = vault.asked.members(MergedCertificate)
-        pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{one}\n-----END CERTIFICATE-----" for one in given.x5c)
-        data = {"certificates": pem, **given.said()}
+        body = vault.asked.members(MergedCertificate)
+        pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----" for encoded in body.x5c)
+        data = {"certificates": pem, **body.said()}
         return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
     operations = {"GET": Operation.READ, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
     if method not in operations:
@@ -206,19 +204,19 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
 
 async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     limit = vault.asked.page_size()
-    given = {"after": vault.after() or None, "limit": limit, "deleted": deleted}
-    found = await listed(vault, f"{vault.places.certificates}/managed/certificates", given)
-    names = found["keys"]
-    items = [_item(vault, found["key_info"][name], version=False) for name in names if name in found["key_info"]]
+    data = {"after": vault.after() or None, "limit": limit, "deleted": deleted}
+    response = await listed(vault, f"{vault.places.certificates}/managed/certificates", data)
+    names = response["keys"]
+    items = [_item(vault, response["key_info"][name], version=False) for name in names if name in response["key_info"]]
     return vault.page(items, "" if is_last(len(names), limit) else names[-1])
 
 
 async def _versions(vault: Vault, name: str) -> AzureResponse:
     limit = vault.asked.page_size()
     path = f"{vault.places.certificates}/managed/certificates/{name}"
-    found = await vault.ask(Operation.LIST, path, {"after": vault.after() or None, "limit": limit})
-    items = [_item(vault, found["key_info"][number], version=True) for number in found["keys"]]
-    return vault.page(items, "" if is_last(len(items), limit) else found["keys"][-1])
+    response = await vault.ask(Operation.LIST, path, {"after": vault.after() or None, "limit": limit})
+    items = [_item(vault, response["key_info"][number], version=True) for number in response["keys"]]
+    return vault.page(items, "" if is_last(len(items), limit) else response["keys"][-1])
 
 
 def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 200) -> AzureResponse:

@@ -41,10 +41,10 @@ class VaultHost(msgspec.Struct, frozen=True):
 
 def resolve_host(host: str, places: AzureConfig) -> VaultHost:
     """Return the vault for a Host header. Raises InvalidArgument."""
-    found = _HOST.fullmatch(host)
-    if found is None:
+    match = _HOST.fullmatch(host)
+    if match is None:
         raise InvalidArgument("the Host header is not a valid host name", field="Host")
-    name, port = found["name"], found["port"] or ""
+    name, port = match["name"], match["port"] or ""
     domain = places.domain.lower().strip(".")
     lower = name.lower().removesuffix(".")  # a fully qualified name may end with a dot
     if domain and lower.endswith(f".{domain}"):

@@ -66,7 +66,7 @@ class AzureGateway:
 
     async def _serve(self, scope: Scope, receive: Receive, path: tuple[str, ...]) -> AzureResponse:
         headers = scope["headers"]
-        asked = AzureRequest(
+        azure_request = AzureRequest(
             method=scope["method"],
             path=path,
             query=query_of(scope["query_string"]),
@@ -75,13 +75,17 @@ class AzureGateway:
             body=await receive_body(receive, self._interceptor.intake),
         )
         if login.is_login(path):
-            return await self._interceptor.serve(_ENTRIES["login"], _call_of, (scope, asked), self._login, asked)
-        if not asked.token:  # clients start without a token, to get the challenge
+            return await self._interceptor.serve(
+                _ENTRIES["login"], _call_of, (scope, azure_request), self._login, azure_request
+            )
+        if not azure_request.token:  # clients start without a token, to get the challenge
             raise Unauthenticated("the request has no token: get one from the authority in the WWW-Authenticate header")
-        check_version(asked.query)
+        check_version(azure_request.query)
         if path[0] not in _SERVED:
             raise unsupported_path()
-        return await self._interceptor.serve(_ENTRIES[path[0]], _call_of, (scope, asked), self._answer, asked)
+        return await self._interceptor.serve(
+            _ENTRIES[path[0]], _call_of, (scope, azure_request), self._answer, azure_request
+        )
 
     async def _login(self, asked: AzureRequest, call: Call) -> AzureResponse:
         return await login.serve(self._handle, self._places, asked, call)
@@ -93,6 +97,6 @@ class AzureGateway:
 
 
 def _call_of(source: tuple[Scope, AzureRequest], call_id: str) -> Call:
-    scope, asked = source
+    scope, request = source
     tls = scope["extensions"].get("tls") or {}
-    return call_of(call_id, asked, address_of(scope.get("client")), tuple(tls.get("client_cert_chain", ())))
+    return call_of(call_id, request, address_of(scope.get("client")), tuple(tls.get("client_cert_chain", ())))

@@ -56,13 +56,13 @@ async def serve_contacts(vault: Vault) -> AzureResponse:
     method = vault.asked.method
     if method not in ("GET", "PUT", "DELETE"):
         raise unsupported_path()
-    given = None
+    data = None
     if method == "PUT":
-        people = [msgspec.to_builtins(one) for one in vault.asked.members(Contacts).contacts]
-        given = {"contacts": [{name: text for name, text in one.items() if text is not None} for one in people]}
+        people = [msgspec.to_builtins(contact) for contact in vault.asked.members(Contacts).contacts]
+        data = {"contacts": [{name: text for name, text in contact.items() if text is not None} for contact in people]}
     path = f"{vault.places.certificates}/managed/contacts"
-    found = await vault.ask(_OPERATIONS[method], path, given)
-    return AzureResponse(200, {"id": vault.url("certificates", "contacts"), "contacts": found["contacts"]})
+    response = await vault.ask(_OPERATIONS[method], path, data)
+    return AzureResponse(200, {"id": vault.url("certificates", "contacts"), "contacts": response["contacts"]})
 
 
 async def serve_issuers(vault: Vault) -> AzureResponse:
@@ -71,14 +71,14 @@ async def serve_issuers(vault: Vault) -> AzureResponse:
     folder = f"{vault.places.certificates}/managed/issuers"
     if not rest and method == "GET":
         limit = vault.asked.page_size()
-        found = await listed(vault, folder, {"after": vault.after() or None, "limit": limit})
-        names = found["keys"]
-        items = [{"id": _url(vault, name), "provider": found["key_info"][name]["provider"]} for name in names]
+        response = await listed(vault, folder, {"after": vault.after() or None, "limit": limit})
+        names = response["keys"]
+        items = [{"id": _url(vault, name), "provider": response["key_info"][name]["provider"]} for name in names]
         return vault.page(items, "" if is_last(len(names), limit) else names[-1])
     if len(rest) != 1 or method not in _OPERATIONS:
         raise unsupported_path()
-    given = _given(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
-    return AzureResponse(200, _shown(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", given)))
+    data = _given(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
+    return AzureResponse(200, _shown(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", data)))
 
 
 def _given(issuer: Issuer) -> dict[str, Any]:
@@ -104,10 +104,10 @@ def _shown(vault: Vault, found: dict[str, Any]) -> dict[str, Any]:
 def _organization(text: str) -> dict[str, Any]:
     """Parse the stored organization details. Text that is not a JSON object is returned as the id."""
     try:
-        found = json.loads(text or "{}")
+        details = json.loads(text or "{}")
     except ValueError:
-        found = None
-    return found if isinstance(found, dict) else {"id": text}
+        details = None
+    return details if isinstance(details, dict) else {"id": text}
 
 
 def _url(vault: Vault, name: str) -> str:

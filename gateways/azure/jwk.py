@@ -77,41 +77,41 @@ def type_of(kty: str, size: int | None, curve: str) -> str:
 
 def operations_of(given: Sequence[str] | None) -> list[str] | None:
     """Convert `key_ops` to transit's operation names."""
-    found = None if given is None else [_OPERATIONS.get(name, name) for name in given]
-    if found is not None and not set(found) <= set(_OURS):
+    operations = None if given is None else [_OPERATIONS.get(name, name) for name in given]
+    if operations is not None and not set(operations) <= set(_OURS):
         raise InvalidArgument(
             "key_ops may contain only encrypt, decrypt, sign, verify, wrapKey and unwrapKey", field="key_ops"
         )
-    return found
+    return operations
 
 
 def public(version: dict[str, Any]) -> dict[str, Any]:
     """Return the public JWK of a transit key version."""
     pem = version["public_key"]
-    found: dict[str, Any]
+    jwk: dict[str, Any]
     if not pem:
-        found = {"kty": "oct"}
+        jwk = {"kty": "oct"}
     else:
         key = serialization.load_pem_public_key(pem.encode())
         if isinstance(key, rsa.RSAPublicKey):
             numbers = key.public_numbers()
-            found = {"kty": "RSA", "n": _number(numbers.n), "e": _number(numbers.e)}
+            jwk = {"kty": "RSA", "n": _number(numbers.n), "e": _number(numbers.e)}
         elif isinstance(key, ec.EllipticCurvePublicKey):
             point, size = key.public_numbers(), -(-key.curve.key_size // 8)
-            found = {
+            jwk = {
                 "kty": "EC",
                 "crv": f"P-{'256K' if isinstance(key.curve, ec.SECP256K1) else key.curve.key_size}",
                 "x": from_bytes(point.x.to_bytes(size, "big")),
                 "y": from_bytes(point.y.to_bytes(size, "big")),
             }
         else:
-            found = {"kty": version["type"]}
-    default = () if version.get("managed") else _DEFAULT.get(found["kty"], ())
+            jwk = {"kty": version["type"]}
+    default = () if version.get("managed") else _DEFAULT.get(jwk["kty"], ())
     if version["hsm"]:
-        found["kty"] += HSM
+        jwk["kty"] += HSM
     names = {ours: azures for azures, ours in _OPERATIONS.items()}
     allowed = [names.get(name, name) for name in version["operations"]]
-    return found | {"key_ops": allowed or list(default)}
+    return jwk | {"key_ops": allowed or list(default)}
 
 
 def private(key: Jwk) -> tuple[str, bytes]:
@@ -125,20 +125,22 @@ def private(key: Jwk) -> tuple[str, bytes]:
         secret = to_bytes(key.k, "k")
         return type_of("oct", len(secret) * 8, ""), secret
     try:
-        made: Any
+        private_key: Any
         if key.kty.startswith("RSA"):
             shown = rsa.RSAPublicNumbers(_read(key.e, "e"), _read(key.n, "n"))
             p, q, d, dp, dq, qi = (_read(getattr(key, name), name) for name in ("p", "q", "d", "dp", "dq", "qi"))
-            made = rsa.RSAPrivateNumbers(p, q, d, dp, dq, qi, shown).private_key(unsafe_skip_rsa_key_validation=True)
-            kind = type_of(key.kty, made.key_size, "")
+            private_key = rsa.RSAPrivateNumbers(p, q, d, dp, dq, qi, shown).private_key(
+                unsafe_skip_rsa_key_validation=True
+            )
+            kind = type_of(key.kty, private_key.key_size, "")
         else:
             kind = type_of(key.kty, None, key.crv)
             point = ec.EllipticCurvePublicNumbers(_read(key.x, "x"), _read(key.y, "y"), _CURVES[key.crv]())
-            made = ec.EllipticCurvePrivateNumbers(_read(key.d, "d"), point).private_key()
+            private_key = ec.EllipticCurvePrivateNumbers(_read(key.d, "d"), point).private_key()
     except (ValueError, KeyError):
         # Not chained: the cause may quote the key.
         raise InvalidArgument("the key's parameters are inconsistent", field="key") from None
-    return kind, made.private_bytes(
+    return kind, private_key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
 

@@ -129,8 +129,8 @@ async def serve(vault: Vault) -> AzureResponse:
             kind = (await vault.ask(Operation.READ, f"{mount}/versions/{name}/{LATEST}"))["type"]
             return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/versions/{name}", {"type": kind}))
         case "POST", [name, "backup"]:
-            found = await vault.ask(Operation.READ, f"{mount}/sealed-backup/{name}")
-            return AzureResponse(200, {"value": from_base64(found["backup"])})
+            response = await vault.ask(Operation.READ, f"{mount}/sealed-backup/{name}")
+            return AzureResponse(200, {"value": from_base64(response["backup"])})
         case "GET" | "PUT", [name, "rotationpolicy"]:
             return await _rotation(vault, name)
         case "GET", [name, "versions"]:
@@ -171,51 +171,51 @@ async def draw(vault: Vault) -> AzureResponse:
     count = vault.asked.members(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
         raise InvalidArgument("send a POST request with a count of 1 to 128", field="count")
-    found = await vault.ask(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
-    return AzureResponse(200, {"value": from_base64(found["random_bytes"])})
+    response = await vault.ask(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
+    return AzureResponse(200, {"value": from_base64(response["random_bytes"])})
 
 
 async def _create(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(NewKey)
     if new.public_exponent not in (None, 65537):
         raise InvalidArgument("public_exponent must be 65537", field="public_exponent")
-    given = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
+    data = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
     kind = jwk.type_of(new.kty, new.key_size, new.crv or "")
     path = f"{vault.places.keys}/versions/{name}"
     return _bundle(
-        vault, await vault.ask(Operation.UPDATE, path, {"type": kind, "hsm": new.kty.endswith(jwk.HSM), **given})
+        vault, await vault.ask(Operation.UPDATE, path, {"type": kind, "hsm": new.kty.endswith(jwk.HSM), **data})
     )
 
 
 async def _import(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(ImportedKey)
-    given = _attributes(new.attributes, new.tags, new.key.key_ops, new.release_policy)
+    data = _attributes(new.attributes, new.tags, new.key.key_ops, new.release_policy)
     kind, key = jwk.private(new.key)
     in_hsm = new.key.kty.endswith(jwk.HSM) or new.hsm
-    given |= {"type": kind, "private_key": base64.b64encode(key).decode(), "hsm": in_hsm}
-    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", given))
+    data |= {"type": kind, "private_key": base64.b64encode(key).decode(), "hsm": in_hsm}
+    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", data))
 
 
 async def _update(vault: Vault, name: str, version: str) -> AzureResponse:
     new = vault.asked.members(ChangedKey)
-    given = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
-    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", given))
+    data = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
+    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", data))
 
 
 async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse:
-    asked = vault.asked.members(Use)
-    given = {"algorithm": asked.alg, "version": version, "value": to_base64(asked.value, "value")}
+    params = vault.asked.members(Use)
+    data = {"algorithm": params.alg, "version": version, "value": to_base64(params.value, "value")}
     if use == "verify":
-        given |= {"signature": given["value"], "value": to_base64(asked.digest or "", "digest")}
+        data |= {"signature": data["value"], "value": to_base64(params.digest or "", "digest")}
     for member in ("iv", "tag", "aad"):
-        if text := getattr(asked, member):
-            given[member] = to_base64(text, member)
-    found = await ask_for_key(vault, Operation.UPDATE, f"jose/{use}/{name}", given)
+        if text := getattr(params, member):
+            data[member] = to_base64(text, member)
+    response = await ask_for_key(vault, Operation.UPDATE, f"jose/{use}/{name}", data)
     if use == "verify":
-        return AzureResponse(200, {"value": found["valid"]})
-    answer = {"kid": vault.url("keys", name, found["id"])}
-    answer |= {member: from_base64(found[member]) for member in ("value", "iv", "tag") if member in found}
-    return AzureResponse(200, answer | ({"aad": asked.aad} if asked.aad else {}))
+        return AzureResponse(200, {"value": response["valid"]})
+    answer = {"kid": vault.url("keys", name, response["id"])}
+    answer |= {member: from_base64(response[member]) for member in ("value", "iv", "tag") if member in response}
+    return AzureResponse(200, answer | ({"aad": params.aad} if params.aad else {}))
 
 
 async def _rotation(vault: Vault, name: str) -> AzureResponse:
@@ -255,13 +255,13 @@ def _attributes(
     release_policy: dict[str, Any] | None,
 ) -> dict[str, Any]:
     """Convert a key's attributes to engine parameters."""
-    given = attributes or Attributes()
-    if given.exportable or release_policy:
+    effective = attributes or Attributes()
+    if effective.exportable or release_policy:
         raise _not_released()
     return {
-        "enabled": given.enabled,
-        "not_before": given.nbf,
-        "expires": given.exp,
+        "enabled": effective.enabled,
+        "not_before": effective.nbf,
+        "expires": effective.exp,
         "tags": tags,
         "operations": jwk.operations_of(key_ops),
     }
@@ -274,19 +274,23 @@ def _not_released() -> Unimplemented:
 async def _list(vault: Vault, folder: str) -> AzureResponse:
     limit, items, last = vault.asked.page_size(), list[dict[str, Any]](), ""
     if not in_certificates(vault):
-        found = await listed(vault, f"{vault.places.keys}/{folder}", {"after": vault.after() or None, "limit": limit})
-        names = found["keys"]
-        items = [_item(vault, found["key_info"][name], version=False) for name in names if name in found["key_info"]]
+        response = await listed(
+            vault, f"{vault.places.keys}/{folder}", {"after": vault.after() or None, "limit": limit}
+        )
+        names = response["keys"]
+        items = [
+            _item(vault, response["key_info"][name], version=False) for name in names if name in response["key_info"]
+        ]
         last = "" if is_last(len(names), limit) else names[-1]
     return vault.page(items, last) if folder == "deleted" else await page_with_certificates(vault, "keys", items, last)
 
 
 async def _versions(vault: Vault, name: str) -> AzureResponse:
     limit = vault.asked.page_size()
-    given = {"after": vault.after() or None, "limit": limit}
-    found = await ask_for_key(vault, Operation.LIST, f"versions/{name}", given)
-    items = [_item(vault, found["key_info"][number], version=True) for number in found["keys"]]
-    return vault.page(items, "" if is_last(len(items), limit) else found["keys"][-1])
+    data = {"after": vault.after() or None, "limit": limit}
+    response = await ask_for_key(vault, Operation.LIST, f"versions/{name}", data)
+    items = [_item(vault, response["key_info"][number], version=True) for number in response["keys"]]
+    return vault.page(items, "" if is_last(len(items), limit) else response["keys"][-1])
 
 
 def _bundle(vault: Vault, version: dict[str, Any]) -> AzureResponse:
@@ -312,12 +316,12 @@ def _describe(vault: Vault, version: dict[str, Any]) -> dict[str, Any]:
         "recoveryLevel": "Recoverable" if protected else "Recoverable+Purgeable",
         "recoverableDays": version["recovery_days"],
     }
-    found: dict[str, Any] = {
+    description: dict[str, Any] = {
         "attributes": {name: value for name, value in attributes.items() if value is not None},
         "tags": version["tags"],
         **({"managed": True} if version.get("managed") else {}),
     }
     if "deleted" in version:
-        found["recoveryId"] = vault.url("deletedkeys", version["name"])
-        found |= {"deletedDate": version["deleted"], "scheduledPurgeDate": version["purged"]}
-    return found
+        description["recoveryId"] = vault.url("deletedkeys", version["name"])
+        description |= {"deletedDate": version["deleted"], "scheduledPurgeDate": version["purged"]}
+    return description

@@ -95,7 +95,7 @@ def _login(places: AzureConfig, body: bytes) -> tuple[str, dict[str, Any]]:
             "grant_type must be client_credentials: interactive logins are not supported here", field="grant_type"
         )
     if form.get("client_assertion_type") == _ASSERTION:
-        given = {"role": form.get("client_id", ""), "jwt": form.get("client_assertion", "")}
-        return f"auth/{places.jwt}/login", given
-    given = {"role_id": form.get("client_id", ""), "secret_id": form.get("client_secret", "")}
-    return f"auth/{places.approle}/login", given
+        credentials = {"role": form.get("client_id", ""), "jwt": form.get("client_assertion", "")}
+        return f"auth/{places.jwt}/login", credentials
+    credentials = {"role_id": form.get("client_id", ""), "secret_id": form.get("client_secret", "")}
+    return f"auth/{places.approle}/login", credentials

@@ -56,23 +56,26 @@ async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, 
         return vault.page(items, last)
     if room <= 0:
         return vault.page(items, "", _PART)
-    given = {"after": vault.after() or None if in_certificates(vault) else None, "limit": room}
+    data = {"after": vault.after() or None if in_certificates(vault) else None, "limit": room}
     try:
-        found = await vault.ask(Operation.LIST, f"{vault.places.certificates}/managed/certificates", given)
+        response = await vault.ask(Operation.LIST, f"{vault.places.certificates}/managed/certificates", data)
     except (NotFound, PermissionDenied):
         return vault.page(items, "")
-    names = found["keys"]
-    more = [_item(vault, kind, found["key_info"][name]) for name in names if name in found["key_info"]]
+    names = response["keys"]
+    more = [_item(vault, kind, response["key_info"][name]) for name in names if name in response["key_info"]]
     return vault.page(items + more, *(("",) if is_last(len(names), room) else (names[-1], _PART)))
 
 
 async def versions_of_certificate(vault: Vault, kind: str, name: str) -> AzureResponse:
     """Return a page of a certificate's versions, as secrets."""
     limit = vault.asked.page_size()
-    path, given = f"{vault.places.certificates}/managed/certificates/{name}", {"after": vault.after() or None}
-    found = await vault.ask(Operation.LIST, path, {**given, "limit": limit})
-    items = [_item(vault, kind, found["key_info"][number], found["key_info"][number]["id"]) for number in found["keys"]]
-    return vault.page(items, "" if is_last(len(items), limit) else found["keys"][-1])
+    path, data = f"{vault.places.certificates}/managed/certificates/{name}", {"after": vault.after() or None}
+    response = await vault.ask(Operation.LIST, path, {**data, "limit": limit})
+    items = [
+        _item(vault, kind, response["key_info"][number], response["key_info"][number]["id"])
+        for number in response["keys"]
+    ]
+    return vault.page(items, "" if is_last(len(items), limit) else response["keys"][-1])
 
 
 def in_certificates(vault: Vault) -> bool:

@@ -12,10 +12,10 @@ _DAYS = (365, 30, 7, 1)
 
 def days_of(text: str, field: str) -> int:
     """Parse a duration into days; 0 for the empty string. Raises InvalidArgument."""
-    found = _PERIOD.fullmatch(text.upper()) if text else None
-    if text and (found is None or not any(found.groups())):
+    match = _PERIOD.fullmatch(text.upper()) if text else None
+    if text and (match is None or not any(match.groups())):
         raise InvalidArgument(f"{field} must be a period such as P90D or P2Y", field=field)
-    return 0 if found is None else sum(int(part or 0) * days for part, days in zip(found.groups(), _DAYS, strict=True))
+    return 0 if match is None else sum(int(part or 0) * days for part, days in zip(match.groups(), _DAYS, strict=True))
 
 
 def period_of(seconds: int) -> str:

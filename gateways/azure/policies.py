@@ -91,7 +91,7 @@ def to_engine(policy: Policy | None) -> dict[str, Any]:
     if policy is None:
         return {}
     key, x509 = policy.key_props or KeyProperties(), policy.x509_props or X509Properties()
-    given: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "issuer": policy.issuer.name if policy.issuer else None,
         "subject": x509.subject,
         "exportable": key.exportable,
@@ -104,7 +104,7 @@ def to_engine(policy: Policy | None) -> dict[str, Any]:
         **_names(x509.sans),
         **_renewal(policy.lifetime_actions),
     }
-    return {name: list(value) if isinstance(value, tuple) else value for name, value in given.items()}
+    return {name: list(value) if isinstance(value, tuple) else value for name, value in fields.items()}
 
 
 def from_engine(policy: dict[str, Any], url: str) -> dict[str, Any]:
@@ -114,16 +114,16 @@ def from_engine(policy: dict[str, Any], url: str) -> dict[str, Any]:
     key = {"exportable": policy["exportable"], "kty": ("RSA" if rsa else "EC") + hsm, "key_size": bits}
     key |= {"reuse_key": policy["reuse_key"]} | ({} if rsa else {"crv": f"P-{bits}"})
     names = {
-        "emails": [one for one in policy["alt_names"] if "@" in one],
-        "dns_names": [one for one in policy["alt_names"] if "@" not in one],
-        "upns": [one.removeprefix(_UPN) for one in policy["other_sans"] if one.startswith(_UPN)],
+        "emails": [alt_name for alt_name in policy["alt_names"] if "@" in alt_name],
+        "dns_names": [alt_name for alt_name in policy["alt_names"] if "@" not in alt_name],
+        "upns": [alt_name.removeprefix(_UPN) for alt_name in policy["other_sans"] if alt_name.startswith(_UPN)],
         "uris": policy["uri_sans"],
         "ipAddresses": policy["ip_sans"],
     }
     x509 = {
         "subject": policy["subject"],
         "ekus": policy["purposes"],
-        "sans": {name: found for name, found in names.items() if found},
+        "sans": {name: values for name, values in names.items() if values},
         "key_usage": policy["key_usage"],
         "validity_months": policy["months"],
     }
@@ -134,7 +134,7 @@ def from_engine(policy: dict[str, Any], url: str) -> dict[str, Any]:
         "key_props": key,
         "secret_props": {"contentType": policy["content_type"]},
         "x509_props": x509,
-        "lifetime_actions": [{"trigger": one, "action": {"action_type": "AutoRenew"}} for one in triggers],
+        "lifetime_actions": [{"trigger": alt_name, "action": {"action_type": "AutoRenew"}} for alt_name in triggers],
         "issuer": {"name": _ISSUERS.get(policy["issuer"], policy["issuer"])},
     }
 
@@ -159,18 +159,18 @@ def _names(names: Names | None) -> dict[str, Any]:
         "alt_names": hosts or None,
         "ip_sans": names.ip_addresses,
         "uri_sans": names.uris,
-        "other_sans": tuple(f"{_UPN}{one}" for one in names.upns or ()) or None,
+        "other_sans": tuple(f"{_UPN}{upn}" for upn in names.upns or ()) or None,
     }
 
 
 def _renewal(actions: tuple[LifetimeAction, ...] | None) -> dict[str, int]:
-    given: dict[str, int] = {}
-    for one in actions or ():
-        if one.action.action_type.lower() != "autorenew":
+    fields: dict[str, int] = {}
+    for action in actions or ():
+        if action.action.action_type.lower() != "autorenew":
             raise Unimplemented(
                 "email notifications are not supported: use the action AutoRenew, and monitor the"
                 " certificate's renewal_error"
             )
-        given["renewed_days_before"] = one.trigger.days_before_expiry or 0
-        given["renewed_at_percent"] = one.trigger.lifetime_percentage or 0
-    return given
+        fields["renewed_days_before"] = action.trigger.days_before_expiry or 0
+        fields["renewed_at_percent"] = action.trigger.lifetime_percentage or 0
+    return fields

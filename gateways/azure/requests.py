@@ -74,7 +74,7 @@ def path_of(raw_path: bytes) -> tuple[str, ...]:
     """
     try:
         segments = [unquote(part).decode() for part in raw_path.partition(b"?")[0].removeprefix(b"/").split(b"/")]
-        segments = [unquote(one.encode()).decode() if _ESCAPED.search(one) else one for one in segments]
+        segments = [unquote(segment.encode()).decode() if _ESCAPED.search(segment) else segment for segment in segments]
     except UnicodeDecodeError:
         raise InvalidArgument("the path is not UTF-8: percent-encode it as UTF-8", field="path") from None
     return tuple(segments[:-1] if segments[-1] == "" else segments)

@@ -76,29 +76,29 @@ async def _serve(vault: Vault) -> AzureResponse:
             return await _list(vault, deleted=False)
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
-            found = await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup})
-            return AzureResponse(200, _bundle(vault, found["path"], _current(found)))
+            response = await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup})
+            return AzureResponse(200, _bundle(vault, response["path"], _current(response)))
         case "PUT", [name]:
             new = vault.asked.members(NewSecret)
-            given = {"text": new.value, "details": True, **new.given()}
-            found = await vault.ask(Operation.UPDATE, f"{mount}/data/{name}", given)
-            return AzureResponse(200, {"value": new.value, **_bundle(vault, name, found)})
+            data = {"text": new.value, "details": True, **new.given()}
+            response = await vault.ask(Operation.UPDATE, f"{mount}/data/{name}", data)
+            return AzureResponse(200, {"value": new.value, **_bundle(vault, name, response)})
         case "DELETE", [name]:
-            found = await vault.ask(Operation.DELETE, f"{mount}/metadata/{name}", {"recoverable": True})
-            if not found:
+            response = await vault.ask(Operation.DELETE, f"{mount}/metadata/{name}", {"recoverable": True})
+            if not response:
                 raise _not_found()
-            return AzureResponse(200, _deleted(vault, name, found))
+            return AzureResponse(200, _deleted(vault, name, response))
         case "POST", [name, "backup"]:
-            found = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
-            return AzureResponse(200, {"value": from_base64(found["backup"])})
+            response = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
+            return AzureResponse(200, {"value": from_base64(response["backup"])})
         case "GET", [name, "versions"]:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
             return await _read(vault, name, rest[1] if len(rest) > 1 else "")
         case "PATCH", [name] | [name, _]:
-            given = {**vault.asked.members(ChangedSecret).given(), "version_id": (rest[1] if len(rest) > 1 else "")}
-            found = await vault.ask(Operation.UPDATE, f"{mount}/attributes/{name}", given)
-            return AzureResponse(200, _bundle(vault, name, found))
+            data = {**vault.asked.members(ChangedSecret).given(), "version_id": (rest[1] if len(rest) > 1 else "")}
+            response = await vault.ask(Operation.UPDATE, f"{mount}/attributes/{name}", data)
+            return AzureResponse(200, _bundle(vault, name, response))
         case _:
             raise unsupported_path()
 
@@ -111,53 +111,56 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
         case "GET", []:
             return await _list(vault, deleted=True)
         case "GET", [name]:
-            found = await vault.ask(Operation.READ, f"{mount}/metadata/{name}", {"details": True})
-            if not found["deleted_time"]:
+            metadata = await vault.ask(Operation.READ, f"{mount}/metadata/{name}", {"details": True})
+            if not metadata["deleted_time"]:
                 raise _not_found()
-            return AzureResponse(200, _deleted(vault, name, found))
+            return AzureResponse(200, _deleted(vault, name, metadata))
         case "DELETE", [name]:
             await vault.ask(Operation.UPDATE, f"{mount}/purge/{name}", {"deleted": True})
             return AzureResponse(204)
         case "POST", [name, "recover"]:
-            found = await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}")
-            return AzureResponse(200, _bundle(vault, name, _current(found)))
+            metadata = await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}")
+            return AzureResponse(200, _bundle(vault, name, _current(metadata)))
         case _:
             raise unsupported_path()
 
 
 async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
-    given = {"details": True, ACCESSED: True, "version_id": version or None}
+    data = {"details": True, ACCESSED: True, "version_id": version or None}
     try:
-        found = await vault.ask(Operation.READ, f"{vault.places.secrets}/data/{name}", given)
+        response = await vault.ask(Operation.READ, f"{vault.places.secrets}/data/{name}", data)
     except (NotFound, PermissionDenied) as error:
         try:
             return await as_secret(vault, name, version)
         except (NotFound, PermissionDenied):
             raise error from None
     # An AWS client may have stored bytes. Azure has only strings, so they are returned as base64.
-    value = found["text"] if "text" in found else found["binary"]
-    return AzureResponse(200, {"value": value, **_bundle(vault, name, found["metadata"])})
+    value = response["text"] if "text" in response else response["binary"]
+    return AzureResponse(200, {"value": value, **_bundle(vault, name, response["metadata"])})
 
 
 async def _versions(vault: Vault, name: str) -> AzureResponse:
     """Return a page of a secret's versions. The cursor is a version number."""
     try:
-        found = await vault.ask(Operation.READ, f"{vault.places.secrets}/metadata/{name}", {"details": True})
+        metadata = await vault.ask(Operation.READ, f"{vault.places.secrets}/metadata/{name}", {"details": True})
     except (NotFound, PermissionDenied) as error:
         try:
             return await versions_of_certificate(vault, "secrets", name)
         except (NotFound, PermissionDenied):
             raise error from None
-    if found["deleted_time"]:
+    if metadata["deleted_time"]:
         raise _not_found()
     after, limit = vault.after() or "0", vault.asked.page_size()
     if not after.isdecimal():
         raise InvalidArgument(
             "$skiptoken is invalid: send the one from the previous page, unchanged", field="$skiptoken"
         )
-    page = [one for one in found["versions"] if one["version"] > int(after[:9]) and _is_readable(one)][:limit]
+    page = [
+        version for version in metadata["versions"] if version["version"] > int(after[:9]) and _is_readable(version)
+    ][:limit]
     return vault.page(
-        (_bundle(vault, name, one) for one in page), "" if is_last(len(page), limit) else str(page[-1]["version"])
+        (_bundle(vault, name, version) for version in page),
+        "" if is_last(len(page), limit) else str(page[-1]["version"]),
     )
 
 
@@ -165,7 +168,7 @@ async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     """Return a page of the secrets that the token may see, from all folders."""
     items, last = list[dict[str, Any]](), ""
     if not in_certificates(vault):
-        given = {
+        data = {
             "details": True,
             "recursive": True,
             "filtered": True,
@@ -173,10 +176,10 @@ async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
             "after": vault.after() or None,
             "limit": vault.asked.page_size(),
         }
-        found = await listed(vault, f"{vault.places.secrets}/metadata", given)
+        response = await listed(vault, f"{vault.places.secrets}/metadata", data)
         show = _deleted if deleted else _item
-        items = [show(vault, one["name"], one) for one in found.get("secrets", ()) if one["current"]]
-        last = found.get("next", "")
+        items = [show(vault, secret["name"], secret) for secret in response.get("secrets", ()) if secret["current"]]
+        last = response.get("next", "")
     return vault.page(items, last) if deleted else await page_with_certificates(vault, "secrets", items, last)
 
 
@@ -197,10 +200,12 @@ def _deleted(vault: Vault, name: str, secret: dict[str, Any]) -> dict[str, Any]:
 def _current(secret: dict[str, Any]) -> dict[str, Any]:
     """Return the current version from a secret's metadata or from a list item."""
     versions = [secret["current"]] if "current" in secret else secret["versions"]
-    found: dict[str, Any] | None = next((one for one in versions if one["version"] == secret["current_version"]), None)
-    if found is None:
+    current: dict[str, Any] | None = next(
+        (version for version in versions if version["version"] == secret["current_version"]), None
+    )
+    if current is None:
         raise _not_found()
-    return found
+    return current
 
 
 def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
@@ -214,12 +219,12 @@ def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
         "recoveryLevel": "Recoverable" if vault.recovery["purge_protection"] else "Recoverable+Purgeable",
         "recoverableDays": vault.recovery["recovery_days"],
     }
-    found = {
+    bundle = {
         "id": vault.url("secrets", name, version["hex_id"]),
         "attributes": {member: value for member, value in attributes.items() if value is not None},
         "tags": version["tags"],
     }
-    return found | ({"contentType": version["content_type"]} if version["content_type"] else {})
+    return bundle | ({"contentType": version["content_type"]} if version["content_type"] else {})
 
 
 def _is_readable(version: dict[str, Any]) -> bool:

@@ -42,12 +42,12 @@ class Vault:
 
     async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request to core, omitting parameters that are None. Raises as `Core.handle`."""
-        given = {name: value for name, value in (data or {}).items() if value is not None}
+        parameters = {name: value for name, value in (data or {}).items() if value is not None}
         # In an unversioned mount, these paths would name secrets.
         needs = VERSIONED_SECRETS if path.startswith(f"{self.places.secrets}/") else ""
-        found = data_of(await self._handle(request_of(self._call, operation, path, given, needs=needs)))
-        self.recovery = found.get("recovery", self.recovery)
-        return found
+        result = data_of(await self._handle(request_of(self._call, operation, path, parameters, needs=needs)))
+        self.recovery = result.get("recovery", self.recovery)
+        return result
 
     def url(self, *path: str) -> str:
         """Return the URL of an object in the vault, which is its id."""

@@ -7,8 +7,13 @@ import msgspec
 from holdfast.cluster.raft.consensus import Consensus
 
 HEALTH_STATUS = {
-    "active": 200, "standby": 429, "dr_secondary": 472, "uninitialized": 501, "sealed": 503, "no_leader": 503,
-}  # fmt: skip
+    "active": 200,
+    "standby": 429,
+    "dr_secondary": 472,
+    "uninitialized": 501,
+    "sealed": 503,
+    "no_leader": 503,
+}
 """Vault's HTTP status for each state."""
 
 

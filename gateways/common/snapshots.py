@@ -46,20 +46,20 @@ class SnapshotStreams:
 
     async def save(self, request: Request) -> AsyncGenerator[SnapshotPart]:
         """Yield the chunks of a snapshot of this node's state, once that is current. request: identifies the caller."""
-        asked = msgspec.structs.replace(request, operation=Operation.READ, path=SNAPSHOT_PATH)
-        async with self._allowed(asked), aclosing(self._maker.make()) as parts:
-            async for made in parts:
-                yield made
+        save_request = msgspec.structs.replace(request, operation=Operation.READ, path=SNAPSHOT_PATH)
+        async with self._allowed(save_request), aclosing(self._maker.make()) as parts:
+            async for part in parts:
+                yield part
 
     async def restore(self, request: Request, parts: AsyncIterator[bytes], *, force: bool) -> Response:
         """Receive a snapshot and have the leader restore it. request: identifies the caller."""
         path = FORCE_PATH if force else SNAPSHOT_PATH
-        asked = msgspec.structs.replace(request, operation=Operation.UPDATE, path=path, timeout_s=RESTORE_S)
-        async with self._allowed(asked, asks=False):
+        restore_request = msgspec.structs.replace(request, operation=Operation.UPDATE, path=path, timeout_s=RESTORE_S)
+        async with self._allowed(restore_request, asks=False):
             pass  # the leader authorizes the restore, with MFA; this check protects the local disk
         sha256 = await self._take_in(parts)
         data = {"sha256": sha256.hex(), "holder": self._node_id}
-        answer = await self._handle(msgspec.structs.replace(asked, data=data))
+        answer = await self._handle(msgspec.structs.replace(restore_request, data=data))
         if answer.wrap_info is not None:
             raise ApprovalRequired(answer)
         return answer

@@ -62,8 +62,9 @@ def check_versions(versions: Sequence[int], *, empty_ok: bool = False) -> list[i
     if not versions and not empty_ok:
         raise InvalidArgument("versions must name at least one version", field="versions")
     if len(versions) > VERSIONS_PER_CALL_MAX:
-        raise InvalidArgument(f"versions has {len(versions)} items; at most {VERSIONS_PER_CALL_MAX} are allowed",
-                              field="versions")  # fmt: skip
+        raise InvalidArgument(
+            f"versions has {len(versions)} items; at most {VERSIONS_PER_CALL_MAX} are allowed", field="versions"
+        )
     if any(not 0 < version < 2**63 for version in versions):
         raise InvalidArgument("version numbers start at 1", field="versions")
     return list(versions)

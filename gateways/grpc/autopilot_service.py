@@ -28,7 +28,7 @@ class AutopilotService:
     async def GetAutopilotState(self, message: pb.GetAutopilotStateRequest, call: Call) -> pb.GetAutopilotStateResponse:
         state = await ask(self._handle, call, Operation.READ, f"{_PATH}/state")
         return to_message(
-            pb.GetAutopilotStateResponse, state | {"servers": [_server(one) for one in state["servers"].values()]}
+            pb.GetAutopilotStateResponse, state | {"servers": [_server(server) for server in state["servers"].values()]}
         )
 
     @rpc
@@ -42,8 +42,8 @@ class AutopilotService:
     async def SetAutopilotConfiguration(
         self, message: pb.SetAutopilotConfigurationRequest, call: Call
     ) -> pb.SetAutopilotConfigurationResponse:
-        given = {field.name: value for field, value in message.configuration.ListFields()}
-        change = {name: _text(value) if isinstance(value, Duration) else value for name, value in given.items()}
+        updates = {field.name: value for field, value in message.configuration.ListFields()}
+        change = {name: _text(value) if isinstance(value, Duration) else value for name, value in updates.items()}
         config = await ask(self._handle, call, Operation.UPDATE, f"{_PATH}/configuration", change)
         return pb.SetAutopilotConfigurationResponse(configuration=_configuration(config))
 

@@ -59,8 +59,8 @@ class KeysService:
     @rpc
     async def RekeyRecover(self, message: pb.RekeyRecoverRequest, call: Call) -> pb.RekeyRecoverResponse:
         data = {"nonce": message.nonce, "provider": message.provider}
-        made = await ask(self._handle, call, Operation.UPDATE, "sys/rekey/recover", data)
-        return pb.RekeyRecoverResponse(new_shares=_new_shares(made))
+        result = await ask(self._handle, call, Operation.UPDATE, "sys/rekey/recover", data)
+        return pb.RekeyRecoverResponse(new_shares=_new_shares(result))
 
     @rpc
     async def GenerateRootInit(self, message: pb.GenerateRootInitRequest, call: Call) -> pb.GenerateRootInitResponse:
@@ -102,9 +102,9 @@ class KeysService:
     @rpc
     async def ConfigureRotation(self, message: pb.ConfigureRotationRequest, call: Call) -> pb.ConfigureRotationResponse:
         names = {"interval_seconds": "interval", "max_encryptions": "max_operations"}
-        given = {names.get(field.name, field.name): value for field, value in message.ListFields()}
+        updates = {names.get(field.name, field.name): value for field, value in message.ListFields()}
         state = await ask(
-            self._handle, call, Operation.UPDATE, "sys/rotate/config", given, max_operations="max_encryptions"
+            self._handle, call, Operation.UPDATE, "sys/rotate/config", updates, max_operations="max_encryptions"
         )
         return to_message(pb.ConfigureRotationResponse, {"state": state})
 

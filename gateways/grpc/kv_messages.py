@@ -125,11 +125,11 @@ def _without_data(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> 
     """Return an encoded GetResponse without its first field, `data`."""
     known: bytes | None = None if derived is None else derived.get(pb.GetResponse)
     if known is None:
-        made = pb.GetResponse(
+        message = pb.GetResponse(
             metadata=version_metadata(fields["metadata"]),
             custom_metadata=fields["metadata"].get("custom_metadata") or {},
         )
-        known = made.SerializeToString()
+        known = message.SerializeToString()
         if derived is not None:
             derived[pb.GetResponse] = known
     return known

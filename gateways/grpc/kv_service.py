@@ -96,11 +96,11 @@ class KvService:
                 f"requests has {len(message.requests)} items; at most {BATCH_GET_MAX} are allowed", field="requests"
             )
         template = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
-        asked = [_read_or_error(item, template) for item in message.requests]
-        responses = iter(await self._read_all([one for one in asked if isinstance(one, Request)]))
+        reads = [_read_or_error(item, template) for item in message.requests]
+        responses = iter(await self._read_all([read for read in reads if isinstance(read, Request)]))
         results: list[bytes] = []
-        for one in asked:
-            answer = next(responses) if isinstance(one, Request) else one
+        for read in reads:
+            answer = next(responses) if isinstance(read, Request) else read
             if isinstance(answer, Response) and is_expensive(answer):
                 results += await json_worker.run(_result, answer)
             else:
@@ -113,8 +113,11 @@ class KvService:
         path = f"{check_mount(message.mount)}/metadata/{folder}".removesuffix("/")
         page_size = check_page_size(message.page_size)
         data: dict[str, Any] = {
-            "limit": page_size, "recursive": message.recursive, "filtered": message.filtered, "more": True,
-        }  # fmt: skip
+            "limit": page_size,
+            "recursive": message.recursive,
+            "filtered": message.filtered,
+            "more": True,
+        }
         after = decode_page_token(message.page_token)
         if after:
             data["after"] = after
@@ -169,9 +172,9 @@ class KvService:
 
     @streaming_rpc(lasts_s=math.inf, counted=False)
     async def Watch(self, message: pb.WatchRequest, call: Call) -> AsyncIterator[pb.WatchResponse]:
-        asked = kv_messages.requests(message, call)
+        watch_requests = kv_messages.requests(message, call)
         heartbeat_s = kv_messages.heartbeat_s(message)
-        async with self._watches.open(asked, since=message.since_revision, heartbeat_s=heartbeat_s) as watch:
+        async with self._watches.open(watch_requests, since=message.since_revision, heartbeat_s=heartbeat_s) as watch:
             async for event in watch:
                 yield kv_messages.response(event)
 

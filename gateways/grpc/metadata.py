@@ -93,9 +93,9 @@ def _remaining(text: str | None) -> float | None:
 
 def _namespace(values: Mapping[str, str]) -> str:
     """Return the namespace, and check that the two headers agree. Core validates its syntax."""
-    given = values.get(NAMESPACE, "")
-    vaults = values.get(VAULT_NAMESPACE, given)
-    if given and given.strip("/") != vaults.strip("/"):
+    namespace = values.get(NAMESPACE, "")
+    vaults = values.get(VAULT_NAMESPACE, namespace)
+    if namespace and namespace.strip("/") != vaults.strip("/"):
         raise InvalidArgument(
             f"{NAMESPACE} and {VAULT_NAMESPACE} name different namespaces: send only one", field=NAMESPACE
         )

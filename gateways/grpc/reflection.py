@@ -50,22 +50,24 @@ class Reflection:
 
     def _answer(self, message: pb.ServerReflectionRequest) -> pb.ServerReflectionResponse:
         answer = pb.ServerReflectionResponse(valid_host=message.host, original_request=message)
-        asked = message.WhichOneof("message_request")
+        request_kind = message.WhichOneof("message_request")
         try:
-            if asked == "list_services":
+            if request_kind == "list_services":
                 names = [pb.ServiceResponse(name=name) for name in self._services]
                 answer.list_services_response.service.extend(names)
-            elif asked == "file_by_filename":
+            elif request_kind == "file_by_filename":
                 _add(answer, self._find(lambda pool: pool.FindFileByName(message.file_by_filename)))
-            elif asked == "file_containing_symbol":
+            elif request_kind == "file_containing_symbol":
                 _add(answer, self._find(lambda pool: _file_of(pool, message.file_containing_symbol)))
-            elif asked == "file_containing_extension":
+            elif request_kind == "file_containing_extension":
                 asked_for = message.file_containing_extension
                 _add(answer, self._find(lambda pool: _extended(pool, asked_for)))
-            elif asked == "all_extension_numbers_of_type":
+            elif request_kind == "all_extension_numbers_of_type":
                 name = message.all_extension_numbers_of_type
                 numbers = self._find(
-                    lambda pool: [one.number for one in pool.FindAllExtensions(pool.FindMessageTypeByName(name))]
+                    lambda pool: [
+                        extension.number for extension in pool.FindAllExtensions(pool.FindMessageTypeByName(name))
+                    ]
                 )
                 answer.all_extension_numbers_response.base_type_name = name
                 answer.all_extension_numbers_response.extension_number.extend(sorted(numbers))
@@ -113,7 +115,9 @@ def _add(answer: pb.ServerReflectionResponse, file: FileDescriptor) -> None:
             if imported.name not in files:
                 files[imported.name] = imported
                 waiting.append(imported)
-    answer.file_descriptor_response.file_descriptor_proto.extend(one.serialized_pb for one in files.values())
+    answer.file_descriptor_response.file_descriptor_proto.extend(
+        descriptor.serialized_pb for descriptor in files.values()
+    )
 
 
 def _fail(answer: pb.ServerReflectionResponse, code: int, message: str) -> None:

@@ -38,8 +38,8 @@ class SealProviderService:
 
     @rpc
     async def TestSealProvider(self, message: pb.TestSealProviderRequest, call: Call) -> pb.TestSealProviderResponse:
-        found = await ask(self._handle, call, Operation.READ, f"{_path(message.name)}/test")
-        return to_message(pb.TestSealProviderResponse, found)
+        result = await ask(self._handle, call, Operation.READ, f"{_path(message.name)}/test")
+        return to_message(pb.TestSealProviderResponse, result)
 
 
 def _path(name: str) -> str:

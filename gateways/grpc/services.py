@@ -45,7 +45,7 @@ NAMES: Sequence[str] = [service.full_name for service in _SERVICES.values()]
 def methods(servicers: Mapping[str, object], grpc_health: health.GrpcHealth) -> Mapping[str, Rpc]:
     """Return all methods by path, including health and reflection. servicers: one per service, by short name."""
     assert servicers.keys() == _SERVICES.keys(), "every service is served"
-    found = {**methods_of(health.SERVICE, grpc_health), **Reflection((*NAMES, health.SERVICE.full_name)).methods}
+    by_path = {**methods_of(health.SERVICE, grpc_health), **Reflection((*NAMES, health.SERVICE.full_name)).methods}
     for name, servicer in servicers.items():
-        found.update(methods_of(_SERVICES[name], servicer))
-    return found
+        by_path.update(methods_of(_SERVICES[name], servicer))
+    return by_path

@@ -31,12 +31,14 @@ class SnapshotService:
         offset, digest = 0, hashlib.sha256()
         metadata: SnapshotMetadata | None = None
         async with aclosing(self._streams.save(request_of(call, Operation.READ, SNAPSHOT_PATH))) as parts:
-            async for made in parts:
-                part = pb.SaveSnapshotResponse(offset=offset, data=made.data, check=check_of(offset, made.data))
+            async for saved_part in parts:
+                part = pb.SaveSnapshotResponse(
+                    offset=offset, data=saved_part.data, check=check_of(offset, saved_part.data)
+                )
                 if metadata is None:
-                    metadata, part.expected_bytes = made.metadata, made.expected_bytes
-                digest.update(made.data)
-                offset += len(made.data)
+                    metadata, part.expected_bytes = saved_part.metadata, saved_part.expected_bytes
+                digest.update(saved_part.data)
+                offset += len(saved_part.data)
                 yield part
         assert metadata is not None, "a file has a head"
         saved = pb.SavedSnapshot(

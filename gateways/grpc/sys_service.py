@@ -25,8 +25,8 @@ class SysService:
     @rpc
     async def Init(self, message: pb.InitRequest, call: Call) -> pb.InitResponse:
         data = {"secret_shares": message.secret_shares, "secret_threshold": message.secret_threshold}
-        made = await ask(self._handle, call, Operation.UPDATE, "sys/init", data)
-        return pb.InitResponse(shares=made["keys"], root_token=made["root_token"])
+        result = await ask(self._handle, call, Operation.UPDATE, "sys/init", data)
+        return pb.InitResponse(shares=result["keys"], root_token=result["root_token"])
 
     @probe
     async def SealStatus(self, message: pb.SealStatusRequest, call: Call) -> pb.SealStatusResponse:

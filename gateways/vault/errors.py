@@ -149,6 +149,6 @@ def _find_vault_phrase(error: HoldfastError, path: str, *, writes: bool) -> tupl
     for case in _CASES:
         if not isinstance(error, case.error) or case.writes not in (None, writes):
             continue
-        if found := case.path.fullmatch(path):
-            return case.phrase.format(*found.groups()), case.status
+        if match := case.path.fullmatch(path):
+            return case.phrase.format(*match.groups()), case.status
     return "", None

@@ -133,9 +133,10 @@ class VaultGateway:
 
     async def _serve_request(self, parsed: VaultRequest, call: Call) -> VaultResponse:
         if parsed.help:
-            found = await self._handle(request_of(call, Operation.READ, HELP_PATH + parsed.path, {}))
+            help_response = await self._handle(request_of(call, Operation.READ, HELP_PATH + parsed.path, {}))
             return VaultResponse(
-                200, encoded({"help": "" if found.data is None else found.data["help"], "see_also": None})
+                200,
+                encoded({"help": "" if help_response.data is None else help_response.data["help"], "see_also": None}),
             )
         if parsed.path == HEALTH_PATH and parsed.operation is Operation.READ:
             codes, data = split_query(parsed.data)

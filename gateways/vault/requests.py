@@ -76,10 +76,10 @@ def headers_of(raw: Sequence[tuple[bytes, bytes]]) -> dict[str, str]:
     """Return the relevant headers by short name. As in Vault, the first of repeated headers wins, except that all MFA
     headers are joined.
     """
-    found = {_HEADERS[name]: value.decode("latin-1") for name, value in reversed(raw) if name in _HEADERS}
-    if "mfa" in found:
-        found["mfa"] = ",".join(value.decode("latin-1") for name, value in raw if name == _MFA)
-    return found
+    headers = {_HEADERS[name]: value.decode("latin-1") for name, value in reversed(raw) if name in _HEADERS}
+    if "mfa" in headers:
+        headers["mfa"] = ",".join(value.decode("latin-1") for name, value in raw if name == _MFA)
+    return headers
 
 
 def call_of(call_id: str, headers: Mapping[str, str], *, remote_address: str, certificates: tuple[str, ...]) -> Call:
@@ -144,8 +144,8 @@ def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
         raise InvalidArgument(
             "the Authorization header must be Basic, followed by the base64 of ID:SECRET", field="authorization"
         )
-    given = {"client_id": unquote_plus(name), "client_secret": unquote_plus(secret)}
-    return msgspec.structs.replace(asked, data={**asked.data, **given})
+    credentials = {"client_id": unquote_plus(name), "client_secret": unquote_plus(secret)}
+    return msgspec.structs.replace(asked, data={**asked.data, **credentials})
 
 
 _METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"
@@ -156,8 +156,8 @@ _BASE64 = re.compile(r"[A-Za-z0-9+/]+={0,2}")
 
 def _split_ocsp(path: str) -> tuple[str, str] | None:
     """Split a path into the OCSP responder's path and the base64 request, which may contain consecutive slashes."""
-    before, found, request = f"/{path}".rpartition("/ocsp/")
-    return (f"{before}/ocsp"[1:], request) if found and _BASE64.fullmatch(request) else None
+    before, separator, request = f"/{path}".rpartition("/ocsp/")
+    return (f"{before}/ocsp"[1:], request) if separator and _BASE64.fullmatch(request) else None
 
 
 _MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
@@ -197,15 +197,15 @@ def _query(query: bytes) -> dict[str, Any]:
 
 def _group_by_name(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
     """Return the parameters by name. A repeated parameter becomes a list."""
-    found: dict[str, Any] = {}
+    grouped: dict[str, Any] = {}
     for name, value in pairs:
-        if name not in found:
-            found[name] = value
-        elif isinstance(found[name], list):
-            found[name].append(value)
+        if name not in grouped:
+            grouped[name] = value
+        elif isinstance(grouped[name], list):
+            grouped[name].append(value)
         else:
-            found[name] = [found[name], value]
-    return found
+            grouped[name] = [grouped[name], value]
+    return grouped
 
 
 def _flag(parameters: dict[str, Any], name: str) -> bool:

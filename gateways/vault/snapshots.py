@@ -42,12 +42,12 @@ async def serve_snapshot(
     started, archive = False, Packer()
     try:
         async with aclosing(streams.save(request_of(call, Operation.READ, path))) as parts:
-            async for made in parts:
+            async for part in parts:
                 if not started:
                     started = True
                     await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
                 await with_stall_timeout(
-                    send({"type": "http.response.body", "body": archive.pack(made.data), "more_body": True})
+                    send({"type": "http.response.body", "body": archive.pack(part.data), "more_body": True})
                 )
     except HoldfastError as error:
         if started:

@@ -9,11 +9,22 @@ import click
 
 @click.command()
 @click.option(
-    "--config", "-config", type=click.Path(dir_okay=False, path_type=Path), required=True, metavar="FILE",
+    "--config",
+    "-config",
+    type=click.Path(dir_okay=False, path_type=Path),
+    required=True,
+    metavar="FILE",
     help="The node's configuration, node.yaml.",
-)  # fmt: skip
-@click.option("--format", "-format", "form", type=click.Choice(["table", "json", "yaml"]), default="table",
-              show_default=True, help="The output format.")  # fmt: skip
+)
+@click.option(
+    "--format",
+    "-format",
+    "form",
+    type=click.Choice(["table", "json", "yaml"]),
+    default="table",
+    show_default=True,
+    help="The output format.",
+)
 @click.pass_context
 def diagnose(context: click.Context, config: Path, form: str) -> None:
     """Diagnose problems with a node, before its first start or while it runs.

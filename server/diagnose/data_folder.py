@@ -136,10 +136,10 @@ def check_lock(folder: Path) -> Finding:
 def file_system(folder: Path) -> str:
     """Return the type of the folder's file system, or "unknown"."""
     mounts, path = Path("/proc/mounts"), str(folder.resolve())
-    best, found = "", "unknown"
+    best, description = "", "unknown"
     for line in mounts.read_text().splitlines() if mounts.exists() else ():
         _, point, kind = line.split()[:3]
         point = point.replace("\\040", " ")
         if (point == "/" or path == point or path.startswith(f"{point}/")) and len(point) >= len(best):
-            best, found = point, kind
-    return found
+            best, description = point, kind
+    return description

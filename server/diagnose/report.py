@@ -49,7 +49,7 @@ def diagnose(
     context = Context(config, now_s=now_s, timeout_s=timeout_s)
     with ThreadPoolExecutor(_AT_ONCE, thread_name_prefix="diagnose") as pool:
         groups = pool.map(lambda check: _run(check, context), (*CHECKS, *extra))
-        return [passed("configuration", f"{file} is well-formed"), *(found for group in groups for found in group)]
+        return [passed("configuration", f"{file} is well-formed"), *(finding for group in groups for finding in group)]
 
 
 def _run(check: Check, context: Context) -> list[Finding]:

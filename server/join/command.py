@@ -28,13 +28,21 @@ from holdfast.proto.errors import InvalidArgument
     "--metrics-bind", default="", metavar="ADDRESS", help="The address for metrics and health checks, host:port."
 )
 @click.option(
-    "--config-dir", type=click.Path(file_okay=False, path_type=Path), default=Path("/etc/holdfast"),
-    show_default=True, metavar="DIR", help="The folder to write node.yaml, the key and the certificates to.",
-)  # fmt: skip
+    "--config-dir",
+    type=click.Path(file_okay=False, path_type=Path),
+    default=Path("/etc/holdfast"),
+    show_default=True,
+    metavar="DIR",
+    help="The folder to write node.yaml, the key and the certificates to.",
+)
 @click.option(
-    "--data-dir", type=click.Path(file_okay=False, path_type=Path), default=Path("/var/lib/holdfast"),
-    show_default=True, metavar="DIR", help="The node's data folder.",
-)  # fmt: skip
+    "--data-dir",
+    type=click.Path(file_okay=False, path_type=Path),
+    default=Path("/var/lib/holdfast"),
+    show_default=True,
+    metavar="DIR",
+    help="The node's data folder.",
+)
 @click.option("--format", "style", type=click.Choice(["table", "json"]), default="table", show_default=True)
 def join(
     join_token: str,

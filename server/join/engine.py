@@ -254,9 +254,14 @@ class _Join:
             public_key, node_id, dns_names=dns, ip_addresses=ip, days=NODE_DAYS, now=ctx.now
         )
         used = StoredToken(
-            created=record.created, expires=record.expires, node_id=record.node_id, hosts=record.hosts,
-            voter=record.voter, share_keys=record.share_keys, used_by=node_id,
-        )  # fmt: skip
+            created=record.created,
+            expires=record.expires,
+            node_id=record.node_id,
+            hosts=record.hosts,
+            voter=record.voter,
+            share_keys=record.share_keys,
+            used_by=node_id,
+        )
         view.put(f"{TOKENS}/{name}", encode(used))
         view.put(f"{NODES}/{node_id}", encode(StoredNode(joined=ctx.now, share_keys=record.share_keys)))
         return Response(

@@ -17,9 +17,13 @@ if TYPE_CHECKING:
     from holdfast.cluster.raft.recovery import Plan
 
 _FOLDERS = click.option(
-    "--data-dir", "data_dirs", multiple=True, type=click.Path(file_okay=False, path_type=Path), metavar="DIR",
+    "--data-dir",
+    "data_dirs",
+    multiple=True,
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="DIR",
     help="A stopped node's data folder. May be repeated.",
-)  # fmt: skip
+)
 _REPORTS = click.argument("reports", nargs=-1, type=click.Path(dir_okay=False, path_type=Path), metavar="[REPORT]...")
 _FORMAT = click.option(
     "--format",
@@ -103,9 +107,10 @@ def plan(data_dirs: tuple[Path, ...], reports: tuple[Path, ...], style: str) -> 
 @click.option("--cluster-address", default="", metavar="ADDRESS", help="The node's new cluster address, if it moved.")
 @click.option("--api-address", default="", metavar="ADDRESS", help="The node's new API address, if it moved.")
 @click.option(
-    "--give-up-restore", is_flag=True,
+    "--give-up-restore",
+    is_flag=True,
     help="Abandon a pending restore whose snapshot file is lost, and everything written after it.",
-)  # fmt: skip
+)
 @_FORMAT
 def apply(
     data_dirs: tuple[Path, ...],

@@ -98,10 +98,13 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
             data_dir,
             journal,
             recovery.survey(
-                journal, machine, node_id=owner.node_id, cluster_name=owner.cluster_name,
+                journal,
+                machine,
+                node_id=owner.node_id,
+                cluster_name=owner.cluster_name,
                 files=snapshot_files(data_dir / RESTORE_FOLDER),
             ),
-        )  # fmt: skip
+        )
 
 
 def snapshot_files(folder: Path) -> list[str]:
@@ -262,7 +265,10 @@ def apply(
             api_address=api_address or old.api_address,
         )
         configuration = recovery.recover(
-            best.journal, member=member, term=plan.term, recovery_id=random_bytes(ID_BYTES),
+            best.journal,
+            member=member,
+            term=plan.term,
+            recovery_id=random_bytes(ID_BYTES),
             given_up_from=plan.given_up_from,
-        )  # fmt: skip
+        )
         return Recovered(plan, best.data_dir, configuration, best.journal.last_index)

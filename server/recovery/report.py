@@ -116,9 +116,15 @@ def _row(standing: SurvivorComparison) -> tuple[object, ...]:
     survivor = standing.survivor
     note = "" if survivor.vouched else "a new disk, not brought up to date"
     return (
-        survivor.node_id, standing.role, survivor.last.index, survivor.last.term, survivor.committed,
-        standing.missing, standing.dropped, note,
-    )  # fmt: skip
+        survivor.node_id,
+        standing.role,
+        survivor.last.index,
+        survivor.last.term,
+        survivor.committed,
+        standing.missing,
+        standing.dropped,
+        note,
+    )
 
 
 def _restore_given_up(plan: Plan) -> str:

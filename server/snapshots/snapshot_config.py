@@ -76,25 +76,25 @@ def problems(settings: SnapshotSettings | None) -> list[tuple[str, str]]:
     """Return (field, problem) for every validation failure in the section."""
     if settings is None:
         return []
-    found: list[tuple[str, str]] = []
+    errors: list[tuple[str, str]] = []
     if not settings.target:
-        found.append(("snapshots.target", "must be a folder or s3://bucket/prefix"))
+        errors.append(("snapshots.target", "must be a folder or s3://bucket/prefix"))
     if settings.bucket is not None and not settings.bucket[0]:
-        found.append(("snapshots.target", "has no bucket name; use s3://bucket/prefix"))
+        errors.append(("snapshots.target", "has no bucket name; use s3://bucket/prefix"))
     try:
         if not INTERVAL_S_MIN <= settings.interval_s <= INTERVAL_S_MAX:
-            found.append(("snapshots.interval", "must be from 10s to 366d"))
+            errors.append(("snapshots.interval", "must be from 10s to 366d"))
     except ValueError as error:
-        found.append(("snapshots.interval", str(error)))
+        errors.append(("snapshots.interval", str(error)))
     if not 1 <= settings.keep <= KEEP_MAX:
-        found.append(("snapshots.keep", f"must be from 1 to {KEEP_MAX}"))
+        errors.append(("snapshots.keep", f"must be from 1 to {KEEP_MAX}"))
     try:
         keep_for_s = settings.keep_for_s
         if keep_for_s is not None and keep_for_s <= 0:
-            found.append(("snapshots.keep_for", "must be greater than zero; omit it to retain snapshots indefinitely"))
+            errors.append(("snapshots.keep_for", "must be greater than zero; omit it to retain snapshots indefinitely"))
     except ValueError as error:
-        found.append(("snapshots.keep_for", str(error)))
+        errors.append(("snapshots.keep_for", str(error)))
     endpoint = settings.s3.endpoint
     if endpoint and urlsplit(endpoint).scheme not in ("http", "https"):
-        found.append(("snapshots.s3.endpoint", "must begin with https:// (or http:// inside a trusted machine)"))
-    return found
+        errors.append(("snapshots.s3.endpoint", "must begin with https:// (or http:// inside a trusted machine)"))
+    return errors

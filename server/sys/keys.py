@@ -306,8 +306,8 @@ class KeyPaths:
                 "enabled must be true: automatic rotation by number of encryptions cannot be disabled", field="enabled"
             )
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
-        given = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
-        changes = {names.get(name, name): value for name, value in given.items()}
+        updates = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
+        changes = {names.get(name, name): value for name, value in updates.items()}
         transaction = Transaction(self._consensus, self._seal.barrier)
         policy = await key_policy.load(transaction)
         await key_policy.store(transaction, msgspec.structs.replace(policy, **changes))

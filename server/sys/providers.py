@@ -70,7 +70,7 @@ class SealProviderPaths:
         name = {"name": "The name of the provider."}
         look = act(self._list, "List the auto-unseal providers and their health on each member.", on_leader=False)
         test = act(self._test, "Test the auto-unseal provider from this node.", on_leader=False)
-        one = {
+        provider_operations = {
             Operation.UPDATE: act(self._add, "Add an auto-unseal provider.", _ADD),
             Operation.DELETE: act(self._remove, "Remove an auto-unseal provider."),
         }
@@ -79,7 +79,7 @@ class SealProviderPaths:
                 "seal-provider",
                 "Auto-unseal providers, which unseal a node without key shares.",
                 PathSpec("", {Operation.READ: look}, "The auto-unseal providers.", sudo=True),
-                PathSpec("{name}", one, "An auto-unseal provider.", captures=name, sudo=True),
+                PathSpec("{name}", provider_operations, "An auto-unseal provider.", captures=name, sudo=True),
                 PathSpec(
                     "{name}/test", {Operation.READ: test}, "Tests an auto-unseal provider.", captures=name, sudo=True
                 ),

@@ -217,7 +217,11 @@ class SealPaths:
         status, part = self._seal.status(), self._part()
         providers = self._seal_providers()
         working = (Health.HEALTHY, Health.UNCHECKED)
-        unhealthy = [(found.name, found.health.value) for found in providers if found.health not in working]
+        unhealthy = [
+            (provider_status.name, provider_status.health.value)
+            for provider_status in providers
+            if provider_status.health not in working
+        ]
         step = next_step(status, part=part, on_quorum_return=self._on_quorum_return, unhealthy=unhealthy)
         return {
             "type": status.type,
