@@ -265,7 +265,7 @@ def _check_role(role: Role) -> Sequence[str]:
     return ()
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     config = Config(**{name: ctx.data[name] for name in _CONFIG})
     places = ("client_id", "token_url", "resource_manager_url")
     same = all(getattr(before, name, None) == getattr(config, name) for name in places)
@@ -280,11 +280,17 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     return config
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     return {name: getattr(config, name) for name in _CONFIG if name != "client_secret"}
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="Configure the Azure tenant and its signing keys.", deletes=True, stays=_shown
+    Config,
+    _CONFIG,
+    _config_from_request,
+    _config_response,
+    help="Configure the Azure tenant and its signing keys.",
+    deletes=True,
+    stays=_config_response,
 )
 _ROLES = Roles(Role, _ROLE, _check_role)

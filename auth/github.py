@@ -166,11 +166,11 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
     if who is None:
         return None
     try:
-        if not any(user_team["id"] == organization for user_team in _listed(f"{base_url}/user/orgs", token)):
+        if not any(user_team["id"] == organization for user_team in _get_all_pages(f"{base_url}/user/orgs", token)):
             return Member("", ())
         teams = [
             user_team
-            for user_team in _listed(f"{base_url}/user/teams", token)
+            for user_team in _get_all_pages(f"{base_url}/user/teams", token)
             if user_team["organization"]["id"] == organization
         ]
         spelled = [str(team[key]) for team in teams for key in ("name", "slug")]
@@ -180,7 +180,7 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
         raise Unavailable(f"{_WHO} returned an unexpected response: check base_url") from None
 
 
-def _listed(url: str, token: str) -> Sequence[Any]:
+def _get_all_pages(url: str, token: str) -> Sequence[Any]:
     items: list[Any] = []
     for page in range(1, PAGES_MAX + 1):
         part = _get(f"{url}?per_page=100&page={page}", token)
@@ -214,7 +214,7 @@ def organization_id(base_url: str, name: str) -> int:
     return int(organization["id"])
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     base_url = check_url(ctx.data["base_url"], "base_url").rstrip("/")
     name = ctx.data["organization"]
     org_id = ctx.data["organization_id"]
@@ -225,7 +225,7 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     return Config(organization=name, organization_id=org_id, base_url=base_url, params=params)
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     shown = {"organization": config.organization, "organization_id": config.organization_id}
     return {**shown, "base_url": f"{config.base_url}/", **config.params.shown()}
 
@@ -233,8 +233,8 @@ def _shown(config: Config) -> dict[str, Any]:
 _SETTINGS = Settings(
     Config,
     _CONFIG,
-    _made,
-    _shown,
+    _config_from_request,
+    _config_response,
     help="Configure the GitHub organization and API URL.",
     asks_outside=True,
     stays=lambda config: {"organization": config.organization, "base_url": config.base_url},

@@ -143,7 +143,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         token = b""
     if scheme.lower() != "negotiate" or not token:
         raise LoginRejected("the request contains no Kerberos ticket")
-    said = await ctx.compute(judged, token, config.keytab, config.service_account)
+    said = await ctx.compute(verify_ticket, token, config.keytab, config.service_account)
     if said.problem:
         raise LoginRejected(f"the ticket is invalid: {said.problem}")
     name, _, realm = said.who.rpartition("@")
@@ -153,7 +153,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if not is_normalized(name) or "/" in name:
         raise LoginRejected("the principal has an instance or is not normalized: see remove_instance_name")
     await _use_up(ctx, view, said.known_by)
-    person = await _found(ctx, view, name)
+    person = await _look_up_user(ctx, view, name)
     check_active(ctx, person)
     login = await _login_of(view, config, name, await record_groups(view, name, person))
     # The principal is canonical, unless the directory says that it is a second name of another principal.
@@ -171,7 +171,7 @@ async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None
     view.put(f"used/{ends}-{known_by}", b"")
 
 
-async def _found(ctx: HandlerContext, view: StorageView, name: str) -> Person:
+async def _look_up_user(ctx: HandlerContext, view: StorageView, name: str) -> Person:
     """Look up a user in LDAP. Without an LDAP configuration the user has no groups."""
     known = await _GROUPS.find(view)
     if known is None:
@@ -199,7 +199,7 @@ class TicketVerification(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
-def judged(token: bytes, keytab: bytes, service: str) -> TicketVerification:
+def verify_ticket(token: bytes, keytab: bytes, service: str) -> TicketVerification:
     """Verify a SPNEGO token in a subprocess. Blocks. Raises Unavailable."""
     request = json.dumps({"token": token.hex(), "keytab": keytab.hex(), "service": service})
     command = [sys.executable, "-I", "-S", gssapi.__file__]
@@ -243,7 +243,7 @@ def principals_in(keytab: bytes) -> Sequence[str]:
     return principals
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     account = ctx.data["service_account"]
     held = [
         principal
@@ -263,7 +263,7 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
     )
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     names = ("service_account", "add_group_aliases", "remove_instance_name")
     return {**{name: getattr(config, name) for name in names}, **config.params.shown()}
 
@@ -272,7 +272,13 @@ async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | No
     return Groups(directory=directory_from_request(ctx.data, None if before is None else before.directory))
 
 
-_SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="Configure the service's keytab and the token parameters.")
+_SETTINGS = Settings(
+    Config,
+    _CONFIG,
+    _config_from_request,
+    _config_response,
+    help="Configure the service's keytab and the token parameters.",
+)
 _GROUPS = Settings(
     Groups,
     DIRECTORY,

@@ -184,14 +184,14 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
     return namespace, account, str(user["uid"])
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     check_url(ctx.data["kubernetes_host"], "kubernetes_host")
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
     updates = {name: ctx.data[name] for name in _CONFIG if ctx.data[name] is not None}
     return Config(**{**updates, **{name: updates[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}})
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     fields = {name: getattr(config, name) for name in _CONFIG if name != "token_reviewer_jwt"}
     return {**fields, "pem_keys": [], "token_reviewer_jwt_set": bool(config.token_reviewer_jwt)}
 
@@ -212,4 +212,6 @@ def _check_role(role: Role) -> Sequence[str]:
 
 _ROLES = Roles(Role, _ROLE, _check_role)
 
-_SETTINGS = Settings(Config, _CONFIG, _made, _shown, help="Configure access to the Kubernetes API server.")
+_SETTINGS = Settings(
+    Config, _CONFIG, _config_from_request, _config_response, help="Configure access to the Kubernetes API server."
+)

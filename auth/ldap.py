@@ -27,8 +27,8 @@ from holdfast.auth.common.policy_mappings import (
     Entry,
     is_normalized,
     load,
-    named,
     policies_of,
+    requested_name,
 )
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
@@ -85,7 +85,7 @@ class LdapMethod:
                         login_handler(_REFUSED, _login),
                         "Log in and receive a token.",
                         _LOGIN,
-                        alias=named,
+                        alias=requested_name,
                         canonical_alias=_canonical_alias,
                         asks_outside=True,
                     )
@@ -107,7 +107,7 @@ class LdapMethod:
 
 async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
     """Resolve the canonical name for the lockout. A login that is rejected anyway does not reach the LDAP server."""
-    name, config = named(ctx), await _SETTINGS.find(view)
+    name, config = requested_name(ctx), await _SETTINGS.find(view)
     if config is None or not config.directory.searches or not is_normalized(name):
         return ""
     if not contained(ctx.remote_address, config.params.token_bound_cidrs):
@@ -116,7 +116,7 @@ async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    name, config = named(ctx), await _SETTINGS.load(view)
+    name, config = requested_name(ctx), await _SETTINGS.load(view)
     if not is_normalized(name):
         raise LoginRejected(
             "the username is not normalized: it has extra spaces, compatibility characters or control characters"
@@ -150,11 +150,11 @@ async def _login_of(
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=every)
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     return {**directory_response(config.directory), **config.params.shown()}
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     directory = directory_from_request(ctx.data, None if before is None else before.directory)
     return Config(directory=directory, params=(TokenParams() if before is None else before.params).changed(ctx.data))
 
@@ -162,8 +162,8 @@ async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -
 _SETTINGS = Settings(
     Config,
     _CONFIG,
-    _made,
-    _shown,
+    _config_from_request,
+    _config_response,
     help="Configure the LDAP server and the searches for users and groups.",
     stays=lambda config: retained_parameters(config.directory),
 )

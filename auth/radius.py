@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_normalized, load, named
+from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_normalized, load, requested_name
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
@@ -117,7 +117,7 @@ class RadiusMethod:
 
 
 def _name(ctx: HandlerContext) -> str:
-    return named(ctx) if "name" in ctx.fields else ctx.data["username"].lower()
+    return requested_name(ctx) if "name" in ctx.fields else ctx.data["username"].lower()
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -193,7 +193,7 @@ ATTRIBUTE NAS-Identifier 32 string
 """
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     fields = {name: ctx.data[name] for name in _SERVER}
     if not fields["secret"]:
         if before is None or before.server.host != fields["host"]:
@@ -210,10 +210,15 @@ def _stays(config: Config) -> dict[str, Any]:
     return {**server, "unregistered_user_policies": config.unregistered}
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     return {**_stays(config), "unregistered_user_policies": list(config.unregistered), **config.params.shown()}
 
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _made, _shown, help="Configure the RADIUS server and the shared secret.", stays=_stays
+    Config,
+    _CONFIG,
+    _config_from_request,
+    _config_response,
+    help="Configure the RADIUS server and the shared secret.",
+    stays=_stays,
 )

@@ -7,10 +7,10 @@ import time
 from collections.abc import Callable, Sequence
 from random import Random
 
-from holdfast.benchmarks.load import Done, closed
+from holdfast.benchmarks.load import LoadResult, run_closed_loop
 from holdfast.benchmarks.processes import cpu_s, resident_mib, threads_s
-from holdfast.benchmarks.record import Round, Series, Served
-from holdfast.benchmarks.servers.contract import NotOffered, Server, ServerError
+from holdfast.benchmarks.record import Round, Series, ServerSummary
+from holdfast.benchmarks.servers.contract import Server, ServerError, UnsupportedFeature
 from holdfast.benchmarks.workloads.contract import Plan, Workload
 from holdfast.benchmarks.workloads.streams import connected
 
@@ -32,28 +32,28 @@ def fill(server: Server, secrets: range, at_once: int = 16) -> None:
             attempts += 1
 
 
-def fill_quickly(server: Server, secrets: range, in_a_request: int) -> None:
+def fill_in_bulk(server: Server, secrets: range, in_a_request: int) -> None:
     """Create new secrets in bulk, `in_a_request` per request."""
     parts = [secrets[first : first + in_a_request] for first in range(0, len(secrets), in_a_request)]
     with connected(server, _FILL_CONNECTIONS, _FILL_CONNECTIONS) as connections:
-        done = closed(connections, map(server.calls.put_many, parts), _FILL_CONNECTIONS)
+        done = run_closed_loop(connections, map(server.calls.put_many, parts), _FILL_CONNECTIONS)
     if done.failed:
         fill(server, secrets)
 
 
-def _put(server: Server, numbers: range, at_once: int) -> Done:
+def _put(server: Server, numbers: range, at_once: int) -> LoadResult:
     calls = (dataclasses.replace(server.calls.put(number), patient=True) for number in numbers)
     with connected(server, _FILL_CONNECTIONS, at_once) as connections:
-        return closed(connections, calls, at_once)
+        return run_closed_loop(connections, calls, at_once)
 
 
-def idle(server: Server) -> Served:
+def idle(server: Server) -> ServerSummary:
     """Measure the CPU usage of an idle server."""
     pids = server.pids()
     before_s = [cpu_s([pid]) for pid in pids]
     time.sleep(_IDLE_S)
     used = [(cpu_s([pid]) - before) / _IDLE_S for pid, before in zip(pids, before_s, strict=True)]
-    return Served(server.name, sum(used) if pids else None, max(used, default=None))
+    return ServerSummary(server.name, sum(used) if pids else None, max(used, default=None))
 
 
 def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say) -> list[Series]:
@@ -65,7 +65,7 @@ def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say)
     for server in servers[:1] if workload.local else servers:
         try:
             _round(server, workload, plan, plan.warm_up_s, Random(plan.seed))
-        except NotOffered as missing:
+        except UnsupportedFeature as missing:
             say(f"{workload.name}: not on {server.name}, which has no {missing}")
         else:
             rounds[server.name] = []

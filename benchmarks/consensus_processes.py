@@ -21,7 +21,7 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
 
 MODULE = "holdfast.server.consensus_worker"
-ANSWER_S = 120.0
+RESPONSE_TIMEOUT_S = 120.0
 """The timeout for a worker's response, in addition to the duration of the command."""
 
 SETTLED_S = 60.0
@@ -70,7 +70,7 @@ class Worker:
         process = self._process
         assert process is not None
         assert process.stdout is not None
-        watchdog = threading.Timer(seconds + ANSWER_S, process.kill)
+        watchdog = threading.Timer(seconds + RESPONSE_TIMEOUT_S, process.kill)
         watchdog.start()
         try:
             line = process.stdout.readline()
@@ -146,7 +146,7 @@ class Group:
         leaders: list[Worker] = []
 
         def found() -> bool:
-            leaders[:] = [worker for worker in self.workers if _leads_all(worker.ask("status"))]
+            leaders[:] = [worker for worker in self.workers if _is_settled_leader(worker.ask("status"))]
             return bool(leaders)
 
         self.wait_for(found, "a leader with all members caught up")
@@ -165,7 +165,7 @@ class Group:
             time.sleep(0.05)
 
 
-def _leads_all(status: dict[str, Any]) -> bool:
+def _is_settled_leader(status: dict[str, Any]) -> bool:
     peers = status["peers"]
     level = all(peer["match_index"] >= status["commit_index"] for peer in peers)
     connected = all(peer["connected"] or peer["member"]["node_id"] == status["node_id"] for peer in peers)

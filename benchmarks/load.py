@@ -16,20 +16,20 @@ from dataclasses import dataclass, field
 from holdfast.benchmarks.histogram import Histogram
 from holdfast.benchmarks.wire.contract import Call, Connection, ConnectionLost
 
-ANSWERED_S = 60.0
+RESPONSE_TIMEOUT_S = 60.0
 """How long to wait for responses after the last request was sent."""
 
 NO_ANSWER = "no answer"
-_PATIENT_NS = 60 * 10**9
+_RETRY_TIMEOUT_NS = 60 * 10**9
 """How long a request with `Call.patient` is retried."""
 
-_LOOK_S = 0.05
-_AGAIN_S = 0.1
+_POLL_S = 0.05
+_RETRY_DELAY_S = 0.1
 """The base retry delay. Each connection multiplies it by 1 to 8, so that retries are spread out."""
 
 
 @dataclass(frozen=True)
-class Done:
+class LoadResult:
     """The result of a load run.
 
     operations: the number of operations with a correct response. Only these are in `latencies`.
@@ -118,8 +118,8 @@ class _Run:
         now, pending, finished = time.perf_counter_ns(), self._under_way[number], 0
         for stream, answer in answers:
             due_ns, call = pending.pop(stream)
-            if answer.again and call.patient and now - due_ns < _PATIENT_NS:
-                self._later.append((time.perf_counter() + _AGAIN_S * (1 + number % 8), number, due_ns, call))
+            if answer.again and call.patient and now - due_ns < _RETRY_TIMEOUT_NS:
+                self._later.append((time.perf_counter() + _RETRY_DELAY_S * (1 + number % 8), number, due_ns, call))
                 continue
             if failure := answer.failure or call.wrong(answer.body):
                 self._failures[failure] += 1
@@ -132,17 +132,17 @@ class _Run:
             finished += 1
         return finished
 
-    def finish(self) -> Done:
+    def finish(self) -> LoadResult:
         """Wait for the outstanding responses and return the result."""
-        deadline = time.perf_counter() + ANSWERED_S
+        deadline = time.perf_counter() + RESPONSE_TIMEOUT_S
         while self.in_flight and time.perf_counter() < deadline:
-            for number in self.wait(_LOOK_S):
+            for number in self.wait(_POLL_S):
                 self.take(number)
                 self.flush(number)
         wall_s, cpu_s = time.perf_counter() - self._began, time.process_time() - self._cpu_began
         if self.in_flight:
             self._failures[NO_ANSWER] += self.in_flight
-        return Done(
+        return LoadResult(
             len(self._latencies),
             self._secrets,
             self._failures,
@@ -175,7 +175,9 @@ class _Run:
         del self._connections[number]
 
 
-def closed(connections: Sequence[Connection], calls: Iterator[Call], in_flight: int, seconds: float = math.inf) -> Done:
+def run_closed_loop(
+    connections: Sequence[Connection], calls: Iterator[Call], in_flight: int, seconds: float = math.inf
+) -> LoadResult:
     """Run a closed loop with `in_flight` requests, spread evenly over the connections.
 
     Stops sending after `seconds` or when `calls` is exhausted, then waits for the outstanding responses.
@@ -187,7 +189,7 @@ def closed(connections: Sequence[Connection], calls: Iterator[Call], in_flight: 
     for number in numbers:
         run.flush(number)
     while more and run.numbers and (now := time.perf_counter()) < until:
-        for number in run.wait(min(_LOOK_S, until - now)):
+        for number in run.wait(min(_POLL_S, until - now)):
             ended, now_ns = run.take(number), time.perf_counter_ns()
             more = more and all(run.send(number, now_ns) for _ in range(ended))
             run.flush(number)
@@ -204,7 +206,7 @@ def due_times_ns(per_second: float, seconds: float, chance: Callable[[], float])
         yield int(at * 1e9)
 
 
-def opened(connections: Sequence[Connection], calls: Iterator[Call], due_ns: Iterator[int]) -> Done:
+def run_open_loop(connections: Sequence[Connection], calls: Iterator[Call], due_ns: Iterator[int]) -> LoadResult:
     """Run an open loop: send a request at each time in `due_ns`, regardless of responses.
 
     Latency is measured from the scheduled time, which avoids coordinated omission.
@@ -228,8 +230,8 @@ def opened(connections: Sequence[Connection], calls: Iterator[Call], due_ns: Ite
         for number in touched:
             run.flush(number)
         left_ns = 0 if upcoming is None else began_ns + upcoming - time.perf_counter_ns()
-        due_in_s = left_ns / 1e9 if upcoming is None or upcoming > now_ns else _LOOK_S
-        for number in run.wait(min(_LOOK_S, due_in_s)):
+        due_in_s = left_ns / 1e9 if upcoming is None or upcoming > now_ns else _POLL_S
+        for number in run.wait(min(_POLL_S, due_in_s)):
             run.take(number)
             run.flush(number)
     return run.finish()

@@ -30,7 +30,7 @@ PAUSE_S = 0.02
 
 VALUE = {"username": "admin", "password": "p" * 200}
 
-Worked = tuple[list[float], int]
+CallerResults = tuple[list[float], int]
 """The latencies of successful requests in seconds, and the number of failed requests."""
 
 
@@ -79,7 +79,7 @@ def _run(
         waits = [pool.submit(_work, config, callers // PROCESSES, seconds) for _ in range(PROCESSES)]
         time.sleep(START_S)
         beside = pool.submit(_work, config, 1, seconds / 2, PAUSE_S)
-        samples = _sampled(config, metrics, waits)
+        samples = _sample_in_flight(config, metrics, waits)
         aside, aside_failed = beside.result()
         done = [wait.result() for wait in waits]
     served = [latency for latencies, _ in done for latency in latencies]
@@ -89,7 +89,7 @@ def _run(
     ], samples
 
 
-def _sampled(config: ClientConfig, metrics: str, until: list[Future[Worked]]) -> list[int]:
+def _sample_in_flight(config: ClientConfig, metrics: str, until: list[Future[CallerResults]]) -> list[int]:
     context = ssl.create_default_context(cafile=str(config.ca_file))
     samples: list[int] = []
     while not any(wait.done() for wait in until):
@@ -100,11 +100,11 @@ def _sampled(config: ClientConfig, metrics: str, until: list[Future[Worked]]) ->
     return samples
 
 
-def _work(config: ClientConfig, callers: int, seconds: float, pause_s: float = 0.0) -> Worked:
+def _work(config: ClientConfig, callers: int, seconds: float, pause_s: float = 0.0) -> CallerResults:
     return asyncio.run(_callers(config, callers, seconds, pause_s))
 
 
-async def _callers(config: ClientConfig, callers: int, seconds: float, pause_s: float) -> Worked:
+async def _callers(config: ClientConfig, callers: int, seconds: float, pause_s: float) -> CallerResults:
     latencies: list[float] = []
     failed = 0
     began = time.perf_counter()

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from holdfast.benchmarks.histogram import Histogram
-from holdfast.benchmarks.load import Done
+from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.machine import Machine
 from holdfast.benchmarks.workloads.contract import Plan
 
@@ -24,7 +24,7 @@ class Round:
     thread_cpu_s: the CPU time of the busiest thread.
     """
 
-    done: Done
+    done: LoadResult
     server_cpu_s: float | None
     resident_mib: float | None
     thread_cpu_s: float | None = None
@@ -97,7 +97,7 @@ class Series:
 
 
 @dataclass(frozen=True)
-class Served:
+class ServerSummary:
     """A server in a comparison, with its idle CPU usage in seconds per second (None if unknown).
 
     at_rest: the total over its processes.
@@ -119,7 +119,7 @@ class Comparison:
     commit: str
     machine: Machine
     plan: Plan
-    servers: Sequence[Served]
+    servers: Sequence[ServerSummary]
     series: Sequence[Series]
 
     def of(self, workload: str, server: str) -> Series | None:
@@ -199,21 +199,21 @@ class Record:
 
 def to_json(record: Record) -> bytes:
     """Encode a record as JSON."""
-    return msgspec.json.encode(record, enc_hook=_plain)
+    return msgspec.json.encode(record, enc_hook=_encode_hook)
 
 
 def from_json(data: bytes) -> Record:
     """Decode the output of `to_json`. Raises ValueError."""
-    return msgspec.json.decode(data, type=Record, dec_hook=_made)
+    return msgspec.json.decode(data, type=Record, dec_hook=_decode_hook)
 
 
-def _plain(value: Any) -> Any:
+def _encode_hook(value: Any) -> Any:
     if isinstance(value, Histogram):
         return value.buckets()
     raise NotImplementedError
 
 
-def _made(kind: type, value: Any) -> Any:
+def _decode_hook(kind: type, value: Any) -> Any:
     if kind is Histogram:
         return Histogram.from_buckets(value)
     raise NotImplementedError

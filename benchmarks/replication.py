@@ -98,7 +98,7 @@ def _until(condition: Callable[[], object], what: str) -> float:
     return time.perf_counter() - began
 
 
-def _loaded(server: StartedHoldfast, numbers: range, at_once: int) -> tuple[float, float]:
+def _measure_writes(server: StartedHoldfast, numbers: range, at_once: int) -> tuple[float, float]:
     """Load secrets, and return the writes per second and the nodes' CPU µs per write.
 
     Reports the best of several chunks, because background load can only worsen the result.
@@ -112,7 +112,7 @@ def _loaded(server: StartedHoldfast, numbers: range, at_once: int) -> tuple[floa
     return max(rate for rate, _ in samples), min(cost for _, cost in samples)
 
 
-def _second(folder: Path, nodes: int) -> LocalCluster:
+def _create_second_cluster(folder: Path, nodes: int) -> LocalCluster:
     """Create the second cluster. Its node names differ, because both clusters write audit logs on this machine."""
     folder.mkdir()
     ports = iter(free_ports(3 * nodes))
@@ -155,7 +155,7 @@ def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_fil
         machine = describe(folder).text()
         try:
             figures = {}
-            for what, number in _measured(folder, stack, secrets, nodes, failovers, at_once):
+            for what, number in _measure(folder, stack, secrets, nodes, failovers, at_once):
                 figures[what] = number
                 click.echo(f"{what}: {number:,.2f}", err=True)
         except ServerError as error:
@@ -167,20 +167,20 @@ def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_fil
         click.echo(f"| {what} | {number:,.2f} |")
 
 
-def _measured(
+def _measure(
     folder: Path, stack: contextlib.ExitStack, secrets: int, nodes: int, failovers: int, at_once: int
 ) -> Iterator[tuple[str, float]]:
     server = stack.enter_context(contextlib.closing(StartedHoldfast(folder / "first", nodes)))
     first = Site(server.cluster, tuple(server.shares))
-    second = Site(stack.enter_context(_second(folder / "second", nodes)), ())
+    second = Site(stack.enter_context(_create_second_cluster(folder / "second", nodes)), ())
     second.cluster.start()
     second.cluster.wait_listening()
     keys = second.cluster.initialize(shares=1, threshold=1)
     second.shares = tuple(keys.shares)
     second.start()
     part = max(1000, secrets // 10)
-    _loaded(server, range(secrets - part), at_once)
-    alone_rate, alone_cpu = _loaded(server, range(secrets - part, secrets), at_once)
+    _measure_writes(server, range(secrets - part), at_once)
+    alone_rate, alone_cpu = _measure_writes(server, range(secrets - part, secrets), at_once)
     yield "writes a second without a secondary", alone_rate
     yield "CPU µs for each write without, all nodes of the primary", alone_cpu
 
@@ -205,7 +205,7 @@ def _measured(
     writer.end()
 
     _until(lambda: _caught_up(first, second), "the secondary to catch up")
-    rate, cpu = _loaded(server, range(secrets, secrets + part), at_once)
+    rate, cpu = _measure_writes(server, range(secrets, secrets + part), at_once)
     behind = max(0, first.read().get("last_index", 0) - second.read().get("last_index", 0))
     yield "writes a second with a secondary", rate
     yield "CPU µs for each write with one, all nodes of the primary", cpu

@@ -37,7 +37,7 @@ def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -
         alone, merged = _alone(records), _merged(records)
         all_targets = targets.read(targets_file)
         verdicts = [
-            targets.judge([target], merged if target.beside else Record(alone, merged.scale))[0]
+            targets.evaluate([target], merged if target.beside else Record(alone, merged.scale))[0]
             for target in all_targets
         ]
     except (ValueError, targets.TargetsError) as error:

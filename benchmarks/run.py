@@ -161,7 +161,7 @@ def run(
                 _say(f"{server.name}: writing the secrets that are read")
                 fill(server, range(max(workload.secrets for workload in chosen)))
             served = [idle(server) for server in servers]
-            series = [result for workload in chosen for result in _measured(servers, workload, settings)]
+            series = [result for workload in chosen for result in _run_workload(servers, workload, settings)]
         except (ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
@@ -171,12 +171,12 @@ def run(
         json_file.write_bytes(record.to_json(run_record))
     click.echo(report.markdown(comparison))
     if targets_file is not None:
-        click.echo("\n" + targets.markdown(targets.judge(run_targets, run_record)))
+        click.echo("\n" + targets.markdown(targets.evaluate(run_targets, run_record)))
     if png_file is not None:
         draw(comparison, png_file)
 
 
-def _measured(servers: Sequence[Server], workload: Workload, plan: Plan) -> Sequence[Series]:
+def _run_workload(servers: Sequence[Server], workload: Workload, plan: Plan) -> Sequence[Series]:
     """Run one workload. Return no series if a server fails, so that earlier results are not lost."""
     try:
         return compare(servers, workload, plan, _say)

@@ -16,7 +16,7 @@ from random import Random
 import click
 
 from holdfast.benchmarks import record, sample_secrets
-from holdfast.benchmarks.compare import Say, compare, fill, fill_quickly
+from holdfast.benchmarks.compare import Say, compare, fill, fill_in_bulk
 from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import cpu_s, resident_mib
 from holdfast.benchmarks.record import Scale, Step
@@ -125,7 +125,7 @@ def scale(
             for number in sorted({FIRST, secrets}):
                 clusters[number] = started.enter_context(closing(StartedHoldfast(Path(folder) / str(number), nodes)))
                 clusters[number].name = f"{number:,} secrets"
-            steps = _measured(clusters, (loading, batch), plan, _say)
+            steps = _measure_clusters(clusters, (loading, batch), plan, _say)
         except (ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
@@ -135,14 +135,16 @@ def scale(
     click.echo(markdown(result))
 
 
-def _measured(clusters: Mapping[int, StartedHoldfast], loading: tuple[int, int], plan: Plan, say: Say) -> list[Step]:
+def _measure_clusters(
+    clusters: Mapping[int, StartedHoldfast], loading: tuple[int, int], plan: Plan, say: Say
+) -> list[Step]:
     """Load each cluster with its number of secrets, then measure the clusters in alternating rounds.
 
     loading: the number of concurrent writes, and the number of secrets per write.
     """
     loads = [_load(cluster, secrets, loading, say) for secrets, cluster in clusters.items()]
     say("waiting until the nodes have put the secrets in order")
-    _rest(clusters.values())
+    _wait_until_idle(clusters.values())
     servers = list(clusters.values())
     series = [result for workload in _workloads(clusters) for result in compare(servers, workload, plan, say)]
     steps = []
@@ -175,7 +177,7 @@ def _load(cluster: StartedHoldfast, secrets: int, loading: tuple[int, int], say:
     for first in range(0, secrets, _PROGRESS):
         part = range(first, min(first + _PROGRESS, secrets))
         if batch > 1:
-            fill_quickly(cluster, part, batch)
+            fill_in_bulk(cluster, part, batch)
         else:
             fill(cluster, part, at_once)
         took = time.perf_counter() - began
@@ -184,7 +186,7 @@ def _load(cluster: StartedHoldfast, secrets: int, loading: tuple[int, int], say:
     return time.perf_counter() - began, cpu_s(pids) - cpu_began
 
 
-def _rest(clusters: Iterable[StartedHoldfast]) -> None:
+def _wait_until_idle(clusters: Iterable[StartedHoldfast]) -> None:
     """Wait for compaction after the bulk load to finish. A production cluster compacts gradually."""
     pids, began = [pid for cluster in clusters for pid in cluster.pids()], time.perf_counter()
     idle = 0

@@ -78,35 +78,35 @@ def read(path: Path) -> list[Target]:
         raise TargetsError(f"{path}: {error}") from error
 
 
-def judge(targets: Sequence[Target], found: Record) -> list[Verdict]:
+def evaluate(targets: Sequence[Target], found: Record) -> list[Verdict]:
     """Evaluate each target against the results of the first server."""
-    return [_judged(target, found) for target in targets]
+    return [_evaluate_target(target, found) for target in targets]
 
 
 def markdown(verdicts: Sequence[Verdict]) -> str:
     """Format the verdicts as a Markdown table."""
     lines = ["| target | aim | measured | yardstick | |", "|---|---|---|---|---|"]
     for verdict in verdicts:
-        measured = "-" if verdict.measured is None else _shown(verdict.measured)
+        measured = "-" if verdict.measured is None else _format_figure(verdict.measured)
         result = "not measured" if verdict.measured is None else "**pass**" if verdict.reached else "**FAIL**"
         lines.append(f"| {verdict.target.name} | {verdict.aim} | {measured} | {verdict.yardstick or '-'} | {result} |")
     return "\n".join(lines)
 
 
-def _judged(target: Target, found: Record) -> Verdict:
+def _evaluate_target(target: Target, found: Record) -> Verdict:
     if target.workload == SCALE:
         measured = found.scale.figure(target.figure) if found.scale is not None else None
-        return _compared(target, measured, "" if target.figure == "secrets" else "fewer secrets")
+        return _compare_to_limit(target, measured, "" if target.figure == "secrets" else "fewer secrets")
     comparison = found.comparison
     if target.workload == REST:
-        return _compared(target, _at_rest_ms(comparison), "")
+        return _compare_to_limit(target, _at_rest_ms(comparison), "")
     if target.beside:
-        return _beside(target, comparison)
+        return _evaluate_relative(target, comparison)
     measured = _figure(target, comparison, target.workload)
     if not target.beside_workload:
-        return _compared(target, measured, "")
+        return _compare_to_limit(target, measured, "")
     other = _figure(target, comparison, target.beside_workload)
-    return _compared(target, measured / other if measured and other else None, target.beside_workload)
+    return _compare_to_limit(target, measured / other if measured and other else None, target.beside_workload)
 
 
 def _at_rest_ms(comparison: Comparison | None) -> float | None:
@@ -114,7 +114,7 @@ def _at_rest_ms(comparison: Comparison | None) -> float | None:
     return first.busiest * 1000 if first is not None and first.busiest is not None else None
 
 
-def _beside(target: Target, comparison: Comparison | None) -> Verdict:
+def _evaluate_relative(target: Target, comparison: Comparison | None) -> Verdict:
     """Evaluate a relative target against the first of its baseline servers that was measured."""
     for server, at_most in target.beside.items():
         mine = _figure(target, comparison, target.workload)
@@ -133,7 +133,7 @@ def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:
     return median(comparison.cpu_ratios(mine, theirs) or [0.0])
 
 
-def _compared(target: Target, measured: float | None, yardstick: str) -> Verdict:
+def _compare_to_limit(target: Target, measured: float | None, yardstick: str) -> Verdict:
     if target.at_most is not None:
         aim, reached = f"at most {target.at_most:,g}", measured is not None and measured <= target.at_most
     else:
@@ -150,6 +150,6 @@ def _figure(target: Target, comparison: Comparison | None, workload: str, server
     return _FIGURES[target.figure](series) if series is not None and series.operations else None
 
 
-def _shown(figure: float) -> str:
+def _format_figure(figure: float) -> str:
     """Format with four significant digits, or as an integer from 1,000 upwards."""
     return f"{figure:,.0f}" if figure >= 1000 else f"{figure:.4g}"

@@ -31,7 +31,7 @@ class KnownBug:
     patches: tuple[Patch, ...]
 
 
-def _serving(code: str) -> Patch:
+def _before_each_request(code: str) -> Patch:
     """Return a patch that runs `code` before every request. The code can use `self` (the node) and `request`."""
     old = "        self._handle = self._core.handle\n"
     lines = "".join(f"            {line}\n" for line in code.strip().splitlines())
@@ -216,7 +216,7 @@ BUGS: dict[str, KnownBug] = {
         ("nothing-readable",),
         "a write with a marker in it",
         (
-            _serving(
+            _before_each_request(
                 """
 if request.operation.writes:
     with (self._data_dir / "trace.log").open("a") as trace:
@@ -230,7 +230,7 @@ if request.operation.writes:
         ("nothing-readable",),
         "a write with a marker in it, where the wire is captured",
         (
-            _serving(
+            _before_each_request(
                 """
 if request.operation.writes:
     status = self._consensus.status()
@@ -252,7 +252,7 @@ if request.operation.writes:
         ("recovers", "serves-through"),
         "a new leader",
         (
-            _serving(
+            _before_each_request(
                 """
 if request.path.startswith("secret/"):  # the leader may also change during setup
     term, now = self._consensus.status().term, self._runtime.monotonic()
@@ -274,7 +274,7 @@ if request.path.startswith("secret/"):  # the leader may also change during setu
         ("no-election", "no-seal"),
         "login attempts on the leader, and a seal.quorum_loss_grace that is shorter than the stall",
         (
-            _serving(
+            _before_each_request(
                 """
 if "/login/" in request.path:
     import time
@@ -288,7 +288,7 @@ if "/login/" in request.path:
         ("no-unexpected-end",),
         "a few hundred requests",
         (
-            _serving(
+            _before_each_request(
                 """
 self._served = self.__dict__.get("_served", 0) + 1
 if self._served > 200:
@@ -325,7 +325,7 @@ if self._served > 200:
 }
 
 
-def give_bug(name: str, *node_ids: str) -> Callable[[World], None]:
+def inject_bug(name: str, *node_ids: str) -> Callable[[World], None]:
     """Return a setup step that injects a bug into the given nodes (default: all)."""
     if name not in BUGS:
         raise KeyError(f"unknown bug {name}; choose from {', '.join(BUGS)}")

@@ -35,10 +35,10 @@ OUTPUT = "run.log"
 ALONE = "alone"
 """The tag of a scenario that must not run concurrently with any other."""
 
-BEYOND_S = 420.0
+RUN_OVERHEAD_S = 420.0
 """The real seconds that a run may take beyond its timeline, for setup and teardown, before it is terminated."""
 
-END_S = 90.0
+KILL_AFTER_S = 90.0
 """The seconds that a run has to exit after a termination signal before it is killed."""
 
 _POLL_S = 0.1
@@ -106,7 +106,7 @@ class Job:
     def limit_s(self) -> float:
         """The time limit of the run, in real seconds."""
         minutes, scale = self.settings.minutes, self.settings.time_scale or self.scenario.time_scale
-        return BEYOND_S + (minutes * 60 if minutes else self.scenario.duration_s / scale)
+        return RUN_OVERHEAD_S + (minutes * 60 if minutes else self.scenario.duration_s / scale)
 
 
 @dataclasses.dataclass
@@ -121,14 +121,14 @@ class _Running:
     def hurry(self, number: int) -> None:
         """Send the signal on the first call, and SIGKILL on later calls."""
         self.send(signal.SIGKILL if self.told else number)
-        self.told, self.end_s = True, time.monotonic() + END_S
+        self.told, self.end_s = True, time.monotonic() + KILL_AFTER_S
 
     def send(self, number: int) -> None:
         """Signal the run's process, unless it has exited."""
         self.process.send_signal(number)
 
 
-class Runs:
+class CampaignRunner:
     """Starts up to `at_once` concurrent runs and collects their outcomes. signal: the signal received, or 0."""
 
     def __init__(self, say: Say, at_once: int = 1) -> None:
@@ -158,7 +158,7 @@ class Runs:
     def _begin(self, job: Job) -> None:
         scenario, settings = job.scenario, job.settings
         self._say(f"{scenario.name}: {scenario.summary}\nseed {settings.seed}, report in {settings.folder}")
-        host, reason = where(scenario, job.host)
+        host, reason = choose_host(scenario, job.host)
         if scenario.upgrades and settings.former is None:
             host, reason = "", "it needs an older installation to start from: use --from"
         if not host:
@@ -211,7 +211,7 @@ class Runs:
         outcome.write(run_outcome, settings.folder)
         self._made[str(settings.folder)] = run_outcome
         self._say(f"{scenario.name}: {run_outcome.result}")
-        for line in report.why(run_outcome):
+        for line in report.failure_reasons(run_outcome):
             self._say(f"  {line}")
 
     @contextmanager
@@ -232,7 +232,7 @@ class Runs:
                 signal.signal(number, handler)
 
 
-def where(scenario: Scenario, wanted: str = "auto") -> tuple[str, str]:
+def choose_host(scenario: Scenario, wanted: str = "auto") -> tuple[str, str]:
     """Return (host, ""), or ("", reason) with the faults that this machine cannot inject."""
     host, reason = selection.choose(scenario.all_needs, wanted)
     if not host:

@@ -23,7 +23,7 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
                 f"- commit: {campaign.commit}",
                 f"- machine: {campaign.machine}",
                 f"- began: {campaign.began}; took {campaign.elapsed_s / 60:.1f} minutes, {campaign.jobs} at a time",
-                f"- {counted(outcomes)}",
+                f"- {count_results(outcomes)}",
             ]
         ),
     ]
@@ -36,22 +36,22 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
     if checks:
         parts.append(
             "## Self-checks\nNodes run with a known bug. A self-check passes if every required checker"
-            " detects it.\n\n" + noticed(checks)
+            " detects it.\n\n" + self_check_table(checks)
         )
     failed = [outcome for outcome in outcomes if outcome.result is not Result.PASS]
     if failed:
-        lines = [f"- {outcome.scenario}: {reason}" for outcome in failed for reason in report.why(outcome)]
+        lines = [f"- {outcome.scenario}: {reason}" for outcome in failed for reason in report.failure_reasons(outcome)]
         parts.append("## What did not pass, and why\n" + "\n".join(line.replace("\n", " ") for line in lines))
     return "\n\n".join(parts) + "\n"
 
 
-def counted(outcomes: Sequence[Outcome]) -> str:
+def count_results(outcomes: Sequence[Outcome]) -> str:
     """Summarize the number of runs per result."""
     counts = Counter(outcome.result for outcome in outcomes)
     return ", ".join(f"{counts[result]} {result}" for result in Result if counts[result]) or "nothing was run"
 
 
-def noticed(checks: Sequence[Outcome]) -> str:
+def self_check_table(checks: Sequence[Outcome]) -> str:
     """Render an aligned Markdown table with one row per self-check."""
     rows = [["self-check", "must detect", "detected by", "verdict"]]
     for check in checks:

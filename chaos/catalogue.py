@@ -9,7 +9,7 @@ from holdfast.chaos import scenarios
 from holdfast.chaos.scenario import Scenario, ScenarioError
 from holdfast.chaos.selfchecks import CONTROLS, SELF_CHECKS
 
-_OF_FILES: dict[str, Scenario] = {
+_DISCOVERED: dict[str, Scenario] = {
     scenario.name: scenario
     for module in pkgutil.iter_modules(scenarios.__path__, f"{scenarios.__name__}.")
     for scenario in importlib.import_module(module.name).SCENARIOS
@@ -18,12 +18,12 @@ _OF_FILES: dict[str, Scenario] = {
 
 def names() -> list[str]:
     """Return the names of the scenarios, then of the self-checks. Controls are omitted: they run only when named."""
-    return [*sorted(_OF_FILES), *sorted(SELF_CHECKS)]
+    return [*sorted(_DISCOVERED), *sorted(SELF_CHECKS)]
 
 
 def load(name: str) -> Scenario:
     """Return the scenario with this name. Raises ScenarioError."""
-    scenario = _OF_FILES.get(name) or SELF_CHECKS.get(name) or CONTROLS.get(name)
+    scenario = _DISCOVERED.get(name) or SELF_CHECKS.get(name) or CONTROLS.get(name)
     if scenario is None:
         raise ScenarioError(f"unknown scenario {name!r}; `holdfast-chaos list` shows the available scenarios")
     return scenario

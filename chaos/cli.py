@@ -15,7 +15,7 @@ import click
 from holdfast.chaos import campaign, campaign_report, catalogue, history, outcome, report
 from holdfast.chaos import export as exports
 from holdfast.chaos.bugs import BUGS
-from holdfast.chaos.campaign import Campaign, Job, Runs
+from holdfast.chaos.campaign import Campaign, CampaignRunner, Job
 from holdfast.chaos.hosts import selection
 from holdfast.chaos.hosts.contract import HostError
 from holdfast.chaos.outcome import Outcome, Result
@@ -52,7 +52,7 @@ def list_scenarios(tag: str | None) -> None:
     for scenario in map(catalogue.load, catalogue.names()):
         if tag and tag not in scenario.tags:
             continue
-        host, reason = campaign.where(scenario)
+        host, reason = campaign.choose_host(scenario)
         seconds = scenario.duration_s / scenario.time_scale
         click.echo(f"{scenario.name:32} {scenario.nodes} nodes {seconds:5.0f} s  {scenario.summary}")
         if not host:
@@ -107,7 +107,7 @@ def run(
     """
     try:
         python = None if former is None else python_of(former)
-        scenarios = _wanted(names, tag, everything=everything, upgrades=python is not None)
+        scenarios = _select_scenarios(names, tag, everything=everything, upgrades=python is not None)
     except (NoInstallation, ScenarioError) as problem:
         raise click.ClickException(str(problem)) from problem
     run_seed = secrets.randbelow(SEEDS) if seed is None else seed
@@ -119,7 +119,7 @@ def run(
         )
         for scenario in scenarios
     ]
-    command = typed(sys.argv[1:], former)
+    command = command_line(sys.argv[1:], former)
     _run(
         planned, seed=run_seed, at_once=jobs, out=out, command=command if everything or tag or len(planned) > 1 else ""
     )
@@ -146,7 +146,7 @@ def self_check(bugs: Sequence[str], control: bool, seed: int | None, jobs: int, 
     run_seed = secrets.randbelow(SEEDS) if seed is None else seed
     names = [(CONTROL if control else SELF_CHECK) + bug for bug in bugs or BUGS]
     planned = [Job(catalogue.load(name), Settings(run_seed, _folder(out, name, run_seed))) for name in names]
-    _run(planned, seed=run_seed, at_once=jobs, out=out, command=typed(sys.argv[1:]) if len(planned) > 1 else "")
+    _run(planned, seed=run_seed, at_once=jobs, out=out, command=command_line(sys.argv[1:]) if len(planned) > 1 else "")
 
 
 @main.command()
@@ -230,7 +230,7 @@ def export(folder: Path, form: Literal["jepsen", "porcupine"], out: Path | None)
         click.echo(path)
 
 
-def _wanted(names: Sequence[str], tag: str | None, *, everything: bool, upgrades: bool) -> list[Scenario]:
+def _select_scenarios(names: Sequence[str], tag: str | None, *, everything: bool, upgrades: bool) -> list[Scenario]:
     """Select the scenarios to run.
 
     upgrades: whether an older installation was given. Without one, a scenario that needs it is selected only if it is
@@ -263,7 +263,7 @@ def _folder(out: Path, name: str, seed: int) -> Path:
             return folder.resolve()
 
 
-def typed(arguments: Sequence[str], former: Path | None = None) -> str:
+def command_line(arguments: Sequence[str], former: Path | None = None) -> str:
     """Return the command line, with the local path of the older installation replaced by OLD."""
     command = shlex.join(["holdfast-chaos", *arguments])
     return command if former is None else command.replace(shlex.quote(str(former)), "OLD")
@@ -272,7 +272,7 @@ def typed(arguments: Sequence[str], former: Path | None = None) -> str:
 def _run(jobs: Sequence[Job], *, seed: int, at_once: int, out: Path, command: str = "") -> None:
     """Run the jobs, print a summary and exit. If `command` is given, also record the runs as a campaign."""
     began, start_s = campaign.now(), time.monotonic()
-    runs = Runs(click.echo, at_once)
+    runs = CampaignRunner(click.echo, at_once)
     try:
         outcomes = runs.go(jobs)
     except HostError as problem:
@@ -294,7 +294,7 @@ def _run(jobs: Sequence[Job], *, seed: int, at_once: int, out: Path, command: st
             out,
         )
     click.echo(report.table(outcomes))
-    click.echo(campaign_report.counted(outcomes))
+    click.echo(campaign_report.count_results(outcomes))
     sys.exit(128 + runs.signal if runs.signal else _exit_code(outcomes))
 
 

@@ -29,7 +29,7 @@ PROBE_TIMEOUT_S = 1.0
 
 START_TIMEOUT_S = 45.0
 
-Noted = Callable[[str, str, Mapping[str, Any]], object]
+NodeEventCallback = Callable[[str, str, Mapping[str, Any]], object]
 """A callback for node lifecycle events: (node id, event, details)."""
 
 
@@ -61,7 +61,7 @@ class ChaosCluster:
         self.exit_codes: dict[str, list[int]] = {}
         self.shares: Sequence[str] = ()
         self.token = ""
-        self.noted: Noted = lambda _node, _what, _details: None
+        self.noted: NodeEventCallback = lambda _node, _what, _details: None
         self._beside: list[ChaosCluster] = []
         node_ids = [f"{name}-{number}" for number in range(1, count + 1)]
         self._guest = guest
@@ -230,7 +230,7 @@ class ChaosCluster:
             "cluster": {"bind": copy.cluster_bind, "tls": tls},
             "metrics": {"bind": copy.metrics_address},
         }
-        copy.config_file.write_text(yaml.safe_dump(merged(config, here), sort_keys=False))
+        copy.config_file.write_text(yaml.safe_dump(deep_merge(config, here), sort_keys=False))
         self.nodes = {**self.nodes, copy_id: copy}
         return copy_id
 
@@ -309,15 +309,15 @@ class ChaosCluster:
     def _merge(self, node: LocalNode) -> None:
         config = yaml.safe_load(node.config_file.read_text())
         config["cluster_name"] = "chaos"
-        node.config_file.write_text(yaml.safe_dump(merged(config, self._config), sort_keys=False))
+        node.config_file.write_text(yaml.safe_dump(deep_merge(config, self._config), sort_keys=False))
 
 
-def merged(base: Mapping[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
+def deep_merge(base: Mapping[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
     """Return `base` with `extra` merged into it recursively."""
     result = dict(base)
     for key, value in extra.items():
         old = result.get(key)
-        result[key] = merged(old, value) if isinstance(old, Mapping) and isinstance(value, Mapping) else value
+        result[key] = deep_merge(old, value) if isinstance(old, Mapping) and isinstance(value, Mapping) else value
     return result
 
 

@@ -15,17 +15,17 @@ from pathlib import Path
 from typing import Literal
 
 from holdfast.chaos.checkers.registers import step_of
-from holdfast.chaos.checkers.versioned_register import Act, Known, Step
+from holdfast.chaos.checkers.versioned_register import OperationKind, OperationOutcome, Step
 from holdfast.chaos.history import Entry, operations
 
 EDN = "history.edn"
 
-_TYPES = {Known.DONE: "ok", Known.NOT_DONE: "fail", Known.UNKNOWN: "info"}
+_TYPES = {OperationOutcome.DONE: "ok", OperationOutcome.NOT_DONE: "fail", OperationOutcome.UNKNOWN: "info"}
 
 
 def _values(steps: Iterable[tuple[str, Step]]) -> dict[tuple[str, int], object]:
     """Return the value of each (key, version) that a client observed."""
-    return {(key, step.version): step.value for key, step in steps if step.known is Known.DONE}
+    return {(key, step.version): step.value for key, step in steps if step.known is OperationOutcome.DONE}
 
 
 def _steps(entries: Sequence[Entry]) -> list[tuple[str, str, Step]]:
@@ -43,15 +43,15 @@ class _Line:
     def __init__(self, key: str, process: int, step: Step, values: Mapping[tuple[str, int], object]) -> None:
         self.key, self.process, self.step = key, process, step
         self.f, self.given, self.got = "read", None, step.value
-        if step.act is not Act.READ:
+        if step.act is not OperationKind.READ:
             self.f, self.given, self.got = "write", step.value, step.value
-        if step.act is Act.CAS and (step.expected == 0 or (key, step.expected) in values):
+        if step.act is OperationKind.CAS and (step.expected == 0 or (key, step.expected) in values):
             before = values.get((key, step.expected))
             self.f = "cas"
             self.given = self.got = (before, step.value)
         self.left_out = (
-            step.act is Act.CAS
-            and step.known is not Known.DONE
+            step.act is OperationKind.CAS
+            and step.known is not OperationOutcome.DONE
             and (self.f != "cas" or self.given == (None, step.value))
         )
 
@@ -68,7 +68,7 @@ def _lines(entries: Sequence[Entry]) -> list[_Line]:
         line = _Line(key, numbers[process], step, values)
         if not line.left_out:
             lines.append(line)
-        if step.known is Known.UNKNOWN:
+        if step.known is OperationOutcome.UNKNOWN:
             numbers[process] = next(fresh)  # in Jepsen's model, a process with a pending operation issues no others
     return lines
 
@@ -79,11 +79,11 @@ def _moments(lines: Sequence[_Line]) -> Iterator[tuple[_Line, bool]]:
     moments += [
         (line.step.returned, 1, order, line, True)
         for order, line in enumerate(lines)
-        if line.step.known is not Known.UNKNOWN
+        if line.step.known is not OperationOutcome.UNKNOWN
     ]
     moments.sort(key=lambda moment: moment[:3])
     yield from ((line, ends) for _, _, _, line, ends in moments)
-    yield from ((line, True) for line in lines if line.step.known is Known.UNKNOWN)
+    yield from ((line, True) for line in lines if line.step.known is OperationOutcome.UNKNOWN)
 
 
 def _edn(value: object) -> str:
@@ -99,7 +99,7 @@ def jepsen(entries: Sequence[Entry]) -> str:
     lines = []
     for index, (line, ends) in enumerate(_moments(_lines(entries))):
         kind = _TYPES[line.step.known] if ends else "invoke"
-        time = line.step.returned if ends and line.step.known is not Known.UNKNOWN else line.step.called
+        time = line.step.returned if ends and line.step.known is not OperationOutcome.UNKNOWN else line.step.called
         value = line.got if ends and kind != "fail" else line.given
         lines.append(
             f"{{:index {index}, :time {int(time)}, :type :{kind}, :process {line.process}, :f :{line.f}, "

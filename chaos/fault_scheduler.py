@@ -91,7 +91,7 @@ class FaultScheduler:
         try:
             injection = fault.inject(self.world)
         except Exception as problem:  # noqa: BLE001  whatever it is, the fault was not injected
-            self._failed(f"{fault.name} could not be injected: {_said(problem)}")
+            self._failed(f"{fault.name} could not be injected: {_error_message(problem)}")
             return
         details = {"targets": list(injection.targets), "number": number, **injection.details}
         if injection.heal is nothing:
@@ -108,7 +108,7 @@ class FaultScheduler:
         try:
             injection.heal()
         except Exception as problem:  # noqa: BLE001  the others are to be healed all the same
-            self._failed(f"{name} could not be healed: {_said(problem)}")
+            self._failed(f"{name} could not be healed: {_error_message(problem)}")
         self.world.history.note(NEMESIS, "heal", value=name, details={"number": number})
 
     def _failed(self, problem: str) -> None:
@@ -116,5 +116,5 @@ class FaultScheduler:
         self.world.history.note(NEMESIS, "problem", value=problem)
 
 
-def _said(problem: Exception) -> str:
+def _error_message(problem: Exception) -> str:
     return str(problem) or type(problem).__name__

@@ -54,7 +54,7 @@ class Row(msgspec.Struct, frozen=True):
     real_s: float | None = None
 
 
-def beside(incident: Incident, entries: Sequence[Entry], time_scale: float) -> list[Row]:
+def compare_timelines(incident: Incident, entries: Sequence[Entry], time_scale: float) -> list[Row]:
     """Pair each entry of the incident's timeline with the corresponding event of the run."""
     begin_ns = next(
         (e.time_ns for e in entries if e.process == RUNNER and e.f == "phase" and e.value == "faults"), None

@@ -14,7 +14,7 @@ from holdfast.chaos.world import World
 
 REFRESH_S = 0.5
 PLAIN_EVERY_S = 10.0
-TOLD = ("inject", "heal", "problem", "phase", "serving", "former")
+DISPLAYED_EVENTS = ("inject", "heal", "problem", "phase", "serving", "former")
 
 
 class Live:
@@ -64,12 +64,12 @@ class Live:
         if now_s - since_s >= 1:
             self._rate = (self._done - done) / (now_s - since_s)
             self._since = (now_s, self._done)
-        events = [entry for entry in new_entries if entry.process in (NEMESIS, RUNNER) and entry.f in TOLD]
+        events = [entry for entry in new_entries if entry.process in (NEMESIS, RUNNER) and entry.f in DISPLAYED_EVENTS]
         if self._terminal:
             self._draw(now_s, events)
             return
         for entry in events:
-            self._out.write(f"{entry.time_s:7.1f} s  {tell(entry)}\n")
+            self._out.write(f"{entry.time_s:7.1f} s  {format_event(entry)}\n")
         if now_s - self._shown_s >= PLAIN_EVERY_S:
             self._shown_s = now_s
             nodes = ", ".join(
@@ -89,7 +89,7 @@ class Live:
         if self._drawn:
             self._out.write(f"\x1b[{self._drawn}F\x1b[J")
         for entry in told:  # these lines stay above the redrawn area
-            self._out.write(f"{entry.time_s:7.1f} s  {tell(entry)}\n")
+            self._out.write(f"{entry.time_s:7.1f} s  {format_event(entry)}\n")
         lines = [
             f"-- {self._scenario}: {self._phase}, {now_s:.0f} s",
             f"   {self._rate:.0f} operations/s, {self._done} succeeded, {self._failed} did not",
@@ -109,11 +109,11 @@ def state_text(state: NodeState) -> str:
     return f"{state.role}, {'sealed' if state.sealed else 'unsealed'}, term {state.term}"
 
 
-def tell(entry: Entry) -> str:
+def format_event(entry: Entry) -> str:
     """Format an event of the runner or the nemesis for display."""
     targets = ", ".join(entry.details.get("targets", ()))
     words = {
-        "inject": f"{entry.value}" + (f" ({targets})" if targets else "") + _came_of_it(entry),
+        "inject": f"{entry.value}" + (f" ({targets})" if targets else "") + _result_suffix(entry),
         "heal": f"healed: {entry.value}",
         "problem": f"PROBLEM: {entry.value}",
         "phase": f"-- {entry.value}",
@@ -123,5 +123,5 @@ def tell(entry: Entry) -> str:
     return words[entry.f]
 
 
-def _came_of_it(entry: Entry) -> str:
+def _result_suffix(entry: Entry) -> str:
     return f": {words}" if (words := entry.details.get("said")) else ""

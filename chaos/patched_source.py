@@ -40,7 +40,7 @@ def copy(folder: Path, patches: Sequence[Patch], label: str) -> Path:
     """
     package = folder / "holdfast"
     installed = Path(holdfast.__file__).parent
-    shutil.copytree(installed, package, ignore=_left_out)
+    shutil.copytree(installed, package, ignore=_ignored_names)
     for patch in patches:
         file = package / patch.file
         file.write_text(patch.applied(file.read_text()))
@@ -49,7 +49,7 @@ def copy(folder: Path, patches: Sequence[Patch], label: str) -> Path:
     return folder
 
 
-def _left_out(at: str, names: list[str]) -> list[str]:
+def _ignored_names(at: str, names: list[str]) -> list[str]:
     """Skip unneeded packages, and temporary bytecode files that another process may rename during the copy."""
     if Path(at) == Path(holdfast.__file__).parent:
         return [*_NOT_IMPORTED]

@@ -14,7 +14,7 @@ from holdfast.chaos.history import MONITOR, NEMESIS, RUNNER, Entry, Operation, o
 from holdfast.chaos.outcome import Outcome
 
 READS = frozenset({"read", "list", "use", "login", "check"})
-ANSWERS = frozenset({"Conflict", "NotFound"})
+EXPECTED_ERRORS = frozenset({"Conflict", "NotFound"})
 """Errors that are normal responses: a check-and-set mismatch, or a key that has not been written yet."""
 
 POINTS_MAX = 6000
@@ -82,8 +82,8 @@ def states(entries: Iterable[Entry], end_s: float) -> dict[str, list[Span]]:
 
 
 def outcome_of(operation: Operation) -> str:
-    """Classify an operation as ok, answer (an expected error, see ANSWERS), fail or info."""
-    answered = operation.outcome == "fail" and operation.done is not None and operation.done.error in ANSWERS
+    """Classify an operation as ok, answer (an expected error, see EXPECTED_ERRORS), fail or info."""
+    answered = operation.outcome == "fail" and operation.done is not None and operation.done.error in EXPECTED_ERRORS
     return "answer" if answered else operation.outcome
 
 
@@ -110,7 +110,7 @@ def draw(outcome: Outcome, entries: Sequence[Entry], path: Path) -> bool:
 
     if not entries:
         return False
-    begin_s, end_s = _shown(entries)
+    begin_s, end_s = _time_range(entries)
     held = faults(entries, end_s)
     nodes = states(entries, end_s)
     rows = _rows(held)
@@ -137,7 +137,7 @@ def draw(outcome: Outcome, entries: Sequence[Entry], path: Path) -> bool:
     return True
 
 
-def _shown(entries: Sequence[Entry]) -> tuple[float, float]:
+def _time_range(entries: Sequence[Entry]) -> tuple[float, float]:
     """Return the plotted time range: from a second before the faults to a second after the final reads begin."""
     phases = {str(entry.value): entry.time_s for entry in entries if entry.process == RUNNER and entry.f == "phase"}
     begin_s = max(0.0, phases.get("faults", 0.0) - 1)

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-_ASK = """
+_PROBE_SCRIPT = """
 import importlib.util, holdfast
 print(holdfast.__version__)
 print(importlib.util.find_spec("holdfast.server.main").origin)
@@ -25,16 +25,16 @@ def python_of(path: Path) -> Path:
     python = (
         path / "bin" / "python" if path.is_dir() else path
     ).absolute()  # resolving the symlink would leave the venv
-    installation = described(python)
-    if installation == described(Path(sys.executable)):
+    installation = describe_installation(python)
+    if installation == describe_installation(Path(sys.executable)):
         raise NoInstallation(f"{path} is the installation that runs now; name an older one")
     return python
 
 
-def described(python: Path) -> str:
+def describe_installation(python: Path) -> str:
     """Return the version and location of the Holdfast package that this interpreter imports."""
     try:
-        process = subprocess.run([python, "-c", _ASK], capture_output=True, text=True, check=False, timeout=60)
+        process = subprocess.run([python, "-c", _PROBE_SCRIPT], capture_output=True, text=True, check=False, timeout=60)
     except OSError as problem:
         raise NoInstallation(f"{python} cannot be run: {problem.strerror}") from problem
     if process.returncode != 0:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from holdfast.chaos.history import NEMESIS, RUNNER, Entry
-from holdfast.chaos.live_view import TOLD, tell
+from holdfast.chaos.live_view import DISPLAYED_EVENTS, format_event
 from holdfast.chaos.outcome import HISTORY, Outcome
 
 PAGE = "REPORT.md"
@@ -23,7 +23,7 @@ COLUMNS = (
 """(heading, measure) for the summary table's columns between the scenario and the verdict."""
 
 
-_SAID = {True: "yes", False: "**NO**", None: "**undecided**"}
+_VERDICT_LABELS = {True: "yes", False: "**NO**", None: "**undecided**"}
 _EXPECTED = {True: "**yes (missed the bug)**", False: "no (detected the bug)", None: "**undecided (missed the bug)**"}
 
 
@@ -47,7 +47,8 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
         parts.append("## Problems\n" + "\n".join(f"- {_line(problem)}" for problem in outcome.problems))
     if outcome.judgements:
         rows = [
-            f"| {j.checker} | {(_EXPECTED if j.checker in outcome.caught_by else _SAID)[j.ok]} | {_cell(j.summary)} |"
+            f"| {j.checker} | {(_EXPECTED if j.checker in outcome.caught_by else _VERDICT_LABELS)[j.ok]}"
+            f" | {_cell(j.summary)} |"
             for j in outcome.judgements
         ]
         parts.append("## Checkers\n| checker | verdict | |\n|---|---|---|\n" + "\n".join(rows))
@@ -58,10 +59,10 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
         rows = [f"| {name} | {_figure(value)} |" for name, value in outcome.measures.items()]
         parts.append("## Measures\nTimes are real seconds.\n\n| measure | |\n|---|---|\n" + "\n".join(rows))
     if outcome.told:
-        parts.append(_described(outcome))
+        parts.append(_incident_section(outcome))
     if picture:
         parts.append(f"## Timeline\n![latency, operations and nodes over time]({PICTURE})")
-    events = [entry for entry in entries if entry.process in (NEMESIS, RUNNER) and entry.f in TOLD]
+    events = [entry for entry in entries if entry.process in (NEMESIS, RUNNER) and entry.f in DISPLAYED_EVENTS]
     if events:
         scale = outcome.time_scale
         head = "| s | s of the scenario | |\n|---|---|---|\n" if scale != 1 else "| s | |\n|---|---|\n"
@@ -69,7 +70,7 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
         lines = [
             f"| {entry.time_s:.1f} | "
             + (f"{(entry.time_s - begin) * scale:.0f} | " if scale != 1 else "")
-            + f"{_cell(tell(entry))} |"
+            + f"{_cell(format_event(entry))} |"
             for entry in events
         ]
         parts.append("## What happened\n" + head + "\n".join(lines))
@@ -80,7 +81,7 @@ def page(outcome: Outcome, entries: Sequence[Entry], *, picture: bool) -> str:
     return "\n\n".join(parts) + "\n"
 
 
-def _described(outcome: Outcome) -> str:
+def _incident_section(outcome: Outcome) -> str:
     """Render the comparison between the run and the incident that the scenario is modelled on."""
     rows = []
     for row in outcome.told:
@@ -113,7 +114,7 @@ def aligned(rows: Sequence[Sequence[str]]) -> str:
     return "\n".join([lines[0], rule, *lines[1:]])
 
 
-def why(outcome: Outcome) -> list[str]:
+def failure_reasons(outcome: Outcome) -> list[str]:
     """Return the reasons why a run did not pass."""
     if outcome.caught_by:
         return [*outcome.problems, *(f"{checker} did not notice the bug" for checker in outcome.missed)]

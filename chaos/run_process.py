@@ -13,7 +13,7 @@ import click
 
 from holdfast.chaos import catalogue, plot, report
 from holdfast.chaos.history import read
-from holdfast.chaos.hosts.selection import make
+from holdfast.chaos.hosts.selection import create_host
 from holdfast.chaos.outcome import HISTORY
 from holdfast.chaos.runner import Run, Settings
 
@@ -42,7 +42,7 @@ def main(
     """Run one scenario."""
     scenario = catalogue.load(name)
     settings = Settings(seed, folder, nodes, minutes, time_scale, keep, former)
-    run = Run(scenario, settings, make(host, folder / "hosts", seed=seed, names=scenario.dns))
+    run = Run(scenario, settings, create_host(host, folder / "hosts", seed=seed, names=scenario.dns))
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda _number, _frame: run.interrupt())
     outcome = run.go()

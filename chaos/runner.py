@@ -17,12 +17,12 @@ from holdfast.chaos.checkers.contract import Evidence, Measure, NodeEvidence
 from holdfast.chaos.checkers.final_state import serving_after_healing_s
 from holdfast.chaos.checkers.measures import ALWAYS
 from holdfast.chaos.clock import Clock
-from holdfast.chaos.cluster import ChaosCluster, ClusterError, merged, wait_serving
+from holdfast.chaos.cluster import ChaosCluster, ClusterError, deep_merge, wait_serving
 from holdfast.chaos.fault_scheduler import FaultScheduler, plan
 from holdfast.chaos.history import NEMESIS, RUNNER, History
 from holdfast.chaos.hosts.contract import Capability, Host
 from holdfast.chaos.hosts.links import Links
-from holdfast.chaos.incident_timeline import beside
+from holdfast.chaos.incident_timeline import compare_timelines
 from holdfast.chaos.live_view import Live
 from holdfast.chaos.monitor import Monitor
 from holdfast.chaos.outcome import Judgement, Outcome, Result
@@ -119,7 +119,7 @@ class Run:
         folder.mkdir(mode=0o700)
         config = self.scenario.node_config
         if Capability.NETNS not in self.host.capabilities:  # the host inspects nodes to attribute connections
-            config = merged(config, THROWAWAY)
+            config = deep_merge(config, THROWAWAY)
         cluster = ChaosCluster(folder, self.host, self.count, config)
         cluster.noted = lambda node, what, details: history.note(NEMESIS, what, node=node, details=details)
         return cluster
@@ -271,7 +271,7 @@ class Run:
             elapsed_s=round(history.elapsed_s(), 1),
             caught_by=list(self.scenario.caught_by),
             model=incident.title if incident is not None else "",
-            told=beside(incident, history.entries, self.time_scale) if incident is not None else [],
+            told=compare_timelines(incident, history.entries, self.time_scale) if incident is not None else [],
         )
 
     def _checked(self, index: int, history: History, evidence: Evidence) -> Judgement:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import dataclasses
 from typing import Any
 
-from holdfast.chaos.bugs import BUGS, give_bug
+from holdfast.chaos.bugs import BUGS, inject_bug
 from holdfast.chaos.checkers.availability import RefusesWrites, ServesThrough
-from holdfast.chaos.checkers.copies import CopiedIsKept
 from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedEnd
 from holdfast.chaos.checkers.leases import LeasesKeepTime
+from holdfast.chaos.checkers.replication import CopiedIsKept
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.checkers.simple import RevokedStaysRevoked
 from holdfast.chaos.checkers.stability import NoElection, NoSeal
@@ -22,12 +22,12 @@ from holdfast.chaos.nemesis.disks import full_disk, size_limited_disks
 from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.network import isolate
 from holdfast.chaos.nemesis.processes import kill
-from holdfast.chaos.nemesis.sites import part_sites, promote_the_other
+from holdfast.chaos.nemesis.sites import part_sites, promote_second_cluster
 from holdfast.chaos.scenario import Scenario, at, do
 from holdfast.chaos.workload.audit import Audited
-from holdfast.chaos.workload.copied_writes import CopiedWrites
 from holdfast.chaos.workload.leases import PLUGIN, Leases
 from holdfast.chaos.workload.registers import Registers
+from holdfast.chaos.workload.replicated_writes import ReplicatedWrites
 from holdfast.chaos.workload.tokens import Tokens
 
 SELF_CHECK, CONTROL = "self-check-", "control-"
@@ -131,8 +131,8 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
     },
     "end-unexpectedly": {"workload": [Registers(clients=4, rate=20.0)], "duration_s": 14, "ends": frozenset({99})},
     "forget-unsent": {
-        "workload": [CopiedWrites()],
-        "timeline": [at(4, part_sites(), until=10), at(7, do("the other cluster is promoted", promote_the_other))],
+        "workload": [ReplicatedWrites()],
+        "timeline": [at(4, part_sites(), until=10), at(7, do("the other cluster is promoted", promote_second_cluster))],
         "duration_s": 12,
         "invariants": [CopiedIsKept(), NoUnexpectedEnd()],
     },
@@ -158,7 +158,7 @@ def _self_check(bug: str) -> Scenario:
         _control(bug),
         name=SELF_CHECK + bug,
         summary=f"Nodes with a bug that must be noticed: {BUGS[bug].breaks}.",
-        setup=[*_SHOWN_BY[bug].get("setup", ()), give_bug(bug, *_ONE_NODE.get(bug, ()))],
+        setup=[*_SHOWN_BY[bug].get("setup", ()), inject_bug(bug, *_ONE_NODE.get(bug, ()))],
         ends=_SHOWN_BY[bug].get("ends", frozenset()),
         caught_by=BUGS[bug].caught_by,
         tags=frozenset({"self-check"} | ({"smoke"} if bug in SMOKE else set())),

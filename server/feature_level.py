@@ -12,7 +12,7 @@ import structlog
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.records import STANDING_KEY
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
@@ -104,7 +104,10 @@ class FeatureLevelManager:
             _check_support(wanted, members, secondaries)
             batch = Batch(
                 puts=(Put(SEAL_KEY, with_level(seal.value, wanted)),),
-                preconditions=(Precondition(SEAL_KEY, seal.revision), Precondition(STANDING_KEY, standing_revision)),
+                preconditions=(
+                    Precondition(SEAL_KEY, seal.revision),
+                    Precondition(REPLICATION_STATE_KEY, standing_revision),
+                ),
             )
             if not isinstance(await self._raft.propose(batch, timeout_s=ctx.timeout_s), Applied):
                 raise Conflict("the seal or the replication setup changed during the check; nothing was changed: retry")

@@ -39,7 +39,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.request import Request, Response
 from holdfast.core.watch import Watches
-from holdfast.engines.kv.changes import WatchedSecrets
+from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.asgi import App
 from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
 from holdfast.gateways.azure.gateway import AzureGateway
@@ -85,7 +85,7 @@ from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.process import DataFolder
-from holdfast.server.replication.replicating import Replicating
+from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.sealing import Sealing
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
@@ -98,7 +98,7 @@ from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.seal import SealPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.http import MetricsServer
-from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.loop_lag import LoopLagMonitor
 from holdfast.server.telemetry.metrics import Metrics, NodeState
 from holdfast.server.upkeep import Upkeep
@@ -194,10 +194,10 @@ class Node:
             limits=config.raft.limits,
             timing=raft_timing(config),
         )
-        proposing = MeasuredConsensus(self._raft, self._metrics, runtime)
+        proposing = InstrumentedConsensus(self._raft, self._metrics, runtime)
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
-        self._replication = Replicating(
+        self._replication = NodeReplication(
             config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime
         )
         self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
@@ -562,9 +562,9 @@ class Node:
         self._consensus.on_role_change(lambda _: self._grpc_health.refresh())
         await self._grpc_health.start()
         for field, listener in self._listeners.items():
-            await _bound(field, listener.start)
+            await _start_listener(field, listener.start)
         if self._metrics_server is not None:
-            await _bound("metrics.bind", self._metrics_server.start)
+            await _start_listener("metrics.bind", self._metrics_server.start)
 
     async def stop(self) -> None:
         """Shut down gracefully: reject new clients, drain requests, transfer leadership, drop the keys, close the
@@ -654,7 +654,7 @@ class Node:
         self._grpc_health.refresh()
 
 
-async def _bound(field: str, start: Callable[[], Awaitable[None]]) -> None:
+async def _start_listener(field: str, start: Callable[[], Awaitable[None]]) -> None:
     try:
         await start()
     except OSError as error:

@@ -15,7 +15,7 @@ from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.server import plugins
-from holdfast.server.replication.replicating import Replicating
+from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 
@@ -29,7 +29,7 @@ class Upkeep:
         *,
         consensus: Consensus,
         barrier: Callable[[], Barrier],
-        replication: Replicating,
+        replication: NodeReplication,
         revocations_per_s: float,
         metrics: Metrics,
         runtime: Runtime,

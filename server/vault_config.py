@@ -160,8 +160,8 @@ def _node(reader: _Reader, found: dict[str, Any], listener: _Block, storage: _Bl
     if found.get("default_lease_ttl", ttl) != ttl:
         reader.refuse(0, f"default_lease_ttl: {_INSTEAD['default_lease_ttl']}")
     bind = str(tcp.get("address", "127.0.0.1:8200"))
-    api = _dialled(reader, found, "api_addr", bind)
-    cluster = _dialled(reader, found, "cluster_addr", _next_port(api))
+    api = _advertised_address(reader, found, "api_addr", bind)
+    cluster = _advertised_address(reader, found, "cluster_addr", _next_port(api))
     if joins and cluster != _next_port(api):
         reader.refuse(
             storage.at,
@@ -274,7 +274,7 @@ def _only(reader: _Reader, blocks: list[_Block], name: str, label: str) -> _Bloc
     return blocks[0] if blocks else _Block(name, label, Body(()), 0)
 
 
-def _dialled(reader: _Reader, found: dict[str, Any], name: str, otherwise: str) -> str:
+def _advertised_address(reader: _Reader, found: dict[str, Any], name: str, otherwise: str) -> str:
     """Return an advertised address as host:port."""
     configured = str(found.get(name, ""))
     parts = urlsplit(configured)

@@ -79,13 +79,13 @@ async def _meets(ctx: HandlerContext, view: StorageView) -> str:
     """Return the key that serializes logins with the same limited-use secret ID, or "": other logins cannot
     conflict."""
     try:
-        role, _, hashed, secret = await _given(ctx, view)
+        role, _, hashed, secret = await _load_login_records(ctx, view)
     except LoginRejected:
         return ""
     return secret_path(role.uuid, hashed) if secret is not None and secret.uses_left else ""
 
 
-class _Given(NamedTuple):
+class _LoginRecords(NamedTuple):
     """The records that a login refers to. hashed, secret: its secret ID, if that exists."""
 
     role: Role
@@ -94,7 +94,7 @@ class _Given(NamedTuple):
     secret: SecretId | None
 
 
-async def _given(ctx: HandlerContext, view: StorageView) -> _Given:
+async def _load_login_records(ctx: HandlerContext, view: StorageView) -> _LoginRecords:
     hashed = await hashes(view)
     for role_id in _as_typed(ctx.data["role_id"]):
         if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
@@ -105,8 +105,8 @@ async def _given(ctx: HandlerContext, view: StorageView) -> _Given:
     for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
         its_hash = hashed.secret_id(secret_id)
         if (secret := await secret_id_with(view, role, its_hash)) is not None:
-            return _Given(role, name, its_hash, secret)
-    return _Given(role, name, "", None)
+            return _LoginRecords(role, name, its_hash, secret)
+    return _LoginRecords(role, name, "", None)
 
 
 def _as_typed(text: str) -> Iterator[str]:
@@ -117,7 +117,7 @@ def _as_typed(text: str) -> Iterator[str]:
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    role, name, hashed, secret = await _given(ctx, view)
+    role, name, hashed, secret = await _load_login_records(ctx, view)
     if not contained(ctx.remote_address, role.secret_id_bound_cidrs):
         raise LoginRejected("the client's address is not in secret_id_bound_cidrs")
     metadata = known = {"role_name": name}

@@ -129,7 +129,7 @@ def _required(field: Text) -> Text:
     return Text(field.help, bytes_max=field.bytes_max, required=True)
 
 
-def _shown(role: Role) -> dict[str, Any]:
+def _role_response(role: Role) -> dict[str, Any]:
     return {
         "bind_secret_id": role.bind_secret_id,
         "secret_id_bound_cidrs": list(role.secret_id_bound_cidrs) or None,
@@ -150,10 +150,10 @@ class _Roles(Records[Role]):
         elif ctx.data["role_id"] and ctx.data["role_id"] != role.role_id:
             await _index(ctx, view, name, role, ctx.data["role_id"], role.role_id)
             role = msgspec.structs.replace(role, role_id=ctx.data["role_id"])
-        return _changed(role, ctx.data), ()
+        return _apply_updates(role, ctx.data), ()
 
     async def shown(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
-        return _shown(record)
+        return _role_response(record)
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
         view.delete(f"owner/{record.uuid}")
@@ -176,7 +176,7 @@ _ROLES = _Roles(
 )
 
 
-def _changed(role: Role, data: Mapping[str, Any]) -> Role:
+def _apply_updates(role: Role, data: Mapping[str, Any]) -> Role:
     updates = {name: data[name] for name in data if data[name] is not None}
     for older, (name, _) in _OLDER.items():
         if older in updates:
@@ -227,7 +227,7 @@ def _drawn(ctx: HandlerContext) -> str:
 
 
 async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, member: str) -> Response:
-    value = _shown(await known_role(ctx, view))[name]
+    value = _role_response(await known_role(ctx, view))[name]
     return Response(data={name: value, member: value})
 
 
@@ -236,7 +236,7 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
     values = [value for value in ctx.data.values() if value is not None]
     if len(values) != 1:
         raise InvalidArgument(f"set {name}, under exactly one of its names", field=name)
-    _ROLES.put(view, role_name(ctx), _changed(role, {name: values[0]}))
+    _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: values[0]}))
     return Response()
 
 
@@ -245,5 +245,5 @@ async def _reset_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
     default = getattr(TokenParams(), name, None)
     if name in _OWN and name != "local_secret_ids":
         default = getattr(Role(uuid="", role_id=""), name)
-    _ROLES.put(view, role_name(ctx), _changed(role, {name: default}))
+    _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: default}))
     return Response()

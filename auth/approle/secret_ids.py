@@ -175,7 +175,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
-    _, _, secret = await _named(ctx, view)
+    _, _, secret = await _load_requested_secret_id(ctx, view)
     if secret.ended(ctx.now):
         raise NotFound("the secret ID does not exist or has expired")
     return Response(
@@ -194,12 +194,12 @@ async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _destroy(ctx: HandlerContext, view: StorageView) -> Response:
-    role, hashed, secret = await _named(ctx, view)
+    role, hashed, secret = await _load_requested_secret_id(ctx, view)
     await remove(view, role.uuid, hashed, secret)
     return Response()
 
 
-async def _named(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, SecretId]:
+async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, SecretId]:
     """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
     role, hashed = await known_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:

@@ -75,7 +75,7 @@ def instance(access: Access, instance_id: str) -> Instance:
             tags,
         )
 
-    return _asked(access, find, "the instance does not exist in EC2")
+    return _call_aws(access, find, "the instance does not exist in EC2")
 
 
 def role_of(access: Access, profile_arn: str) -> str:
@@ -86,7 +86,7 @@ def role_of(access: Access, profile_arn: str) -> str:
         roles = client.get_instance_profile(InstanceProfileName=name)["InstanceProfile"]["Roles"]
         return str(roles[0]["Arn"]) if roles else ""
 
-    return _asked(access, find, "the instance profile does not exist in IAM")
+    return _call_aws(access, find, "the instance profile does not exist in IAM")
 
 
 def principal(access: Access, who: principals.Name) -> tuple[str, str]:
@@ -99,7 +99,7 @@ def principal(access: Access, who: principals.Name) -> tuple[str, str]:
         description = client.get_role(RoleName=who.name)["Role"]
         return description["Arn"], description["RoleId"]
 
-    arn, unique_id = _asked(access, find, f"the {who.kind} does not exist in IAM")
+    arn, unique_id = _call_aws(access, find, f"the {who.kind} does not exist in IAM")
     if principals.parse(arn).canonical != who.canonical:  # IAM looks up names in the account of the credentials
         raise LoginRejected(
             f"the principal belongs to account {who.account}, but access_key to another account: see config/sts"
@@ -107,7 +107,7 @@ def principal(access: Access, who: principals.Name) -> tuple[str, str]:
     return arn, unique_id
 
 
-def _asked(access: Access, find: Callable[[Any], T], unknown: str) -> T:
+def _call_aws(access: Access, find: Callable[[Any], T], unknown: str) -> T:
     client, errors = _client(access)
     try:
         return find(client)

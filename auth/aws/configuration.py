@@ -165,7 +165,7 @@ async def _identity(ctx: HandlerContext, view: StorageView, before: Identity | N
     )
 
 
-def _shown(config: Any) -> dict[str, Any]:
+def _config_response(config: Any) -> dict[str, Any]:
     return {
         name: list(value) if isinstance(value := getattr(config, name), tuple) else value
         for name in config.__struct_fields__
@@ -177,7 +177,7 @@ CLIENT = Settings(
     Client,
     _CLIENT,
     _client,
-    _shown,
+    _config_response,
     help="Configure the AWS endpoints and credentials.",
     path="config/client",
     deletes=True,
@@ -186,11 +186,11 @@ IDENTITY = Settings(
     Identity,
     _IDENTITY,
     _identity,
-    _shown,
+    _config_response,
     help="Configure the entity aliases and their metadata.",
     path="config/identity",
     default=Identity(),
-    stays=_shown,
+    stays=_config_response,
 )
 
 

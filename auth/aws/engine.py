@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.auth.aws import api, configuration, documents, instances, principals, role_tags, signed_request
 from holdfast.auth.aws.configuration import CLIENT, IDENTITY
-from holdfast.auth.aws.role import ROLE, Role, check_role, whole
+from holdfast.auth.aws.role import ROLE, Role, check_role, exact_arns
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.core.plugin import (
@@ -101,15 +101,15 @@ class AwsMethod:
         try:
             if role.auth_type == "iam":
                 _check_principal(role, metadata["client_arn"], metadata["client_user_id"])
-            elif await instances.known(view, metadata["instance_id"]) is None:
+            elif await instances.load_instance_entry(view, metadata["instance_id"]) is None:
                 return None
             _check_bound(role, metadata, ("bound_account_id", "bound_region", "bound_ami_id", "bound_ec2_instance_id"))
             tag = metadata.get(_TAG, "")
             if "instance_id" in metadata:
                 where = metadata["instance_id"], metadata["region"], metadata["account_id"]
                 with suppress(Unavailable):  # an outage must not end tokens
-                    tag = (await _running(ctx, view, role, *where)).tags.get(role.role_tag, "")
-                role = await role_tags.narrowed(view, role, metadata["instance_id"], tag)
+                    tag = (await _fetch_running_instance(ctx, view, role, *where)).tags.get(role.role_tag, "")
+                role = await role_tags.apply_role_tag(view, role, metadata["instance_id"], tag)
         except LoginRejected:
             return None
         return role.params.login("", metadata=metadata)
@@ -175,7 +175,9 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
         "client_user_id": principal.user_id,
     }
     if role.inferred_entity_type:
-        inferred = await _running(ctx, view, role, who.session, role.inferred_aws_region, principal.account)
+        inferred = await _fetch_running_instance(
+            ctx, view, role, who.session, role.inferred_aws_region, principal.account
+        )
         said |= {"instance_id": inferred.id, "ami_id": inferred.image, "region": role.inferred_aws_region}
     _check_bound(role, said, ("bound_account_id",))
     aliases = {
@@ -190,7 +192,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
-    document = documents.verified(ctx.data, await configuration.certificates(view))
+    document = documents.verify_document(ctx.data, await configuration.certificates(view))
     name = (ctx.data["role"] or document.image_id).lower()
     role = await _role(ctx, view, name, "ec2")
     said = {
@@ -203,9 +205,11 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
         "instance_id": document.instance_id,
     }
     _check_bound(role, said, ("bound_account_id", "bound_region"))
-    instance = await _running(ctx, view, role, document.instance_id, document.region, document.account_id)
+    instance = await _fetch_running_instance(
+        ctx, view, role, document.instance_id, document.region, document.account_id
+    )
     tag = instance.tags.get(role.role_tag, "")
-    role = await role_tags.narrowed(view, role, document.instance_id, tag)
+    role = await role_tags.apply_role_tag(view, role, document.instance_id, tag)
     lives_s = max(role.params.token_max_ttl, ctx.mount_max_ttl_s or ctx.longest_ttl_s)
     nonce = await instances.admit(
         view,
@@ -244,13 +248,13 @@ async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
     tag = role_tags.Tag(role=_ROLES.named(ctx), **ctx.data)
     data = {"tag_key": role.role_tag, "tag_value": tag.value(role.tag_key, ctx.random_bytes(8))}
     try:
-        await role_tags.narrowed(view, role, tag.instance_id, data["tag_value"])
+        await role_tags.apply_role_tag(view, role, tag.instance_id, data["tag_value"])
     except LoginRejected as refused:
         return Response(data=data, warnings=(f"no instance can log in with this tag: {refused}",))
     return Response(data=data)
 
 
-async def _running(
+async def _fetch_running_instance(
     ctx: HandlerContext, view: StorageView, role: Role, instance_id: str, region: str, account: str
 ) -> api.Instance:
     """Look up a running instance in EC2 and check it against the account and the role. Raises Refused."""
@@ -262,14 +266,14 @@ async def _running(
         raise LoginRejected(f"the instance belongs to account {instance.account}, but the caller to account {account}")
     said = {"instance_id": instance.id, "ami_id": instance.image, "vpc_id": instance.vpc, "subnet_id": instance.subnet}
     _check_bound(role, said, ("bound_ec2_instance_id", "bound_ami_id", "bound_vpc_id", "bound_subnet_id"))
-    if role.bound_iam_instance_profile_arn and not principals.bound(
+    if role.bound_iam_instance_profile_arn and not principals.matches_any_pattern(
         instance.profile, role.bound_iam_instance_profile_arn
     ):
         raise LoginRejected("the instance does not match bound_iam_instance_profile_arn")
     if role.bound_iam_role_arn:
         iam = await configuration.access(view, "iam", account)
         arn = await ctx.compute(api.role_of, iam, instance.profile) if instance.profile else ""
-        if not principals.bound(arn, role.bound_iam_role_arn):
+        if not principals.matches_any_pattern(arn, role.bound_iam_role_arn):
             raise LoginRejected("the instance does not match bound_iam_role_arn")
     return instance
 
@@ -281,7 +285,9 @@ def _check_principal(role: Role, arn: str, user_id: str) -> None:
         return
     if role.resolve_aws_unique_ids:  # the name may have been reused by another principal
         patterns = tuple(pattern for pattern in patterns if pattern.endswith("*"))
-    if not principals.bound(arn, patterns) and not principals.bound(principals.parse(arn).canonical, whole(patterns)):
+    if not principals.matches_any_pattern(arn, patterns) and not principals.matches_any_pattern(
+        principals.parse(arn).canonical, exact_arns(patterns)
+    ):
         raise LoginRejected("the principal does not match bound_iam_principal_arn")
 
 
@@ -299,7 +305,7 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
     """Generate the role's ID and tag key, and resolve its ARNs to unique IDs."""
     resolved = []
     if role.auth_type == "iam" and role.resolve_aws_unique_ids:
-        for arn in whole(role.bound_iam_principal_arn):
+        for arn in exact_arns(role.bound_iam_principal_arn):
             who = principals.parse(arn)
             try:
                 access = await configuration.access(view, "iam", who.account)

@@ -66,7 +66,7 @@ def paths() -> Sequence[PathSpec]:
     )
 
 
-async def known(view: StorageView, instance_id: str) -> Seen | None:
+async def load_instance_entry(view: StorageView, instance_id: str) -> Seen | None:
     """Load an instance's entry."""
     return await find(view, f"instances/{instance_id}", Seen)
 
@@ -88,7 +88,7 @@ async def admit(
     given: the client's nonce, "" to disallow reauthentication, or None to generate a nonce.
     once: whether the role disallows reauthentication. moves: whether a restarted instance may log in without its nonce.
     """
-    before, nonce = await known(view, document.instance_id), given or ""
+    before, nonce = await load_instance_entry(view, document.instance_id), given or ""
     if before is not None:
         if before.closed:
             raise LoginRejected(
@@ -118,7 +118,7 @@ async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:
     """Delete the expired entries in one page. Returns the cursor of the next page, or "" at the end."""
     names = await view.list("instances", after=after, limit=SWEPT_AT_ONCE)
     for name in names:
-        seen = await known(view, name)
+        seen = await load_instance_entry(view, name)
         if seen is not None and seen.ends < context.now.timestamp():
             view.delete(f"instances/{name}")
     return names[-1] if len(names) >= SWEPT_AT_ONCE else ""
@@ -142,7 +142,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
-    seen = await known(view, ctx.fields["instance_id"])
+    seen = await load_instance_entry(view, ctx.fields["instance_id"])
     if seen is None:
         raise NotFound("the instance is not in the identity access list")
     times = {"creation_time": seen.created, "last_updated_time": seen.updated, "expiration_time": seen.ends}

@@ -42,7 +42,7 @@ def parse(arn: str) -> Name:
     return Name(partition, account, kind, rest.rpartition("/")[2])
 
 
-def bound(arn: str, patterns: Collection[str]) -> bool:
+def matches_any_pattern(arn: str, patterns: Collection[str]) -> bool:
     """Return whether an ARN matches a pattern. Only a trailing * is a wildcard, because a path may contain one."""
     return any(arn.startswith(pattern[:-1]) if pattern.endswith("*") else arn == pattern for pattern in patterns)
 

@@ -84,7 +84,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     tag_key: str = ""
 
 
-def whole(patterns: Sequence[str]) -> Sequence[str]:
+def exact_arns(patterns: Sequence[str]) -> Sequence[str]:
     """Return the ARNs that have no wildcard."""
     return [pattern for pattern in patterns if not pattern.endswith("*")]
 
@@ -115,7 +115,7 @@ def check_role(role: Role) -> Sequence[str]:
             "the role would accept any AWS identity: bind it to principals, an account or an AMI",
             field="bound_iam_principal_arn" if role.auth_type == "iam" else "bound_account_id",
         )
-    for arn in whole(role.bound_iam_principal_arn):
+    for arn in exact_arns(role.bound_iam_principal_arn):
         try:
             principals.parse(arn)
         except LoginRejected:

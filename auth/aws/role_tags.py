@@ -102,7 +102,7 @@ def read(value: str, key: str) -> Tag:
     )
 
 
-async def narrowed(view: StorageView, role: Role, instance_id: str, value: str) -> Role:
+async def apply_role_tag(view: StorageView, role: Role, instance_id: str, value: str) -> Role:
     """Return the role as restricted by an instance's tag, or unchanged if it uses no tags. Raises Refused."""
     if not role.role_tag:
         return role
@@ -148,7 +148,7 @@ class Denied(msgspec.Struct, frozen=True, kw_only=True):
 
 async def _check_taken(view: StorageView, value: str) -> None:
     """Raise Refused for a tag on the deny list."""
-    if await view.get(_place(value)) is not None:
+    if await view.get(_deny_list_key(value)) is not None:
         raise LoginRejected("the instance's role tag is in roletag-denylist")
 
 
@@ -173,11 +173,11 @@ def paths() -> Sequence[PathSpec]:
     )
 
 
-def _place(value: str) -> str:
+def _deny_list_key(value: str) -> str:
     return f"denied/{hashlib.sha256(value.encode(errors='surrogatepass')).hexdigest()}"
 
 
-def _given(ctx: HandlerContext) -> str:
+def _requested_tag(ctx: HandlerContext) -> str:
     """Return the role tag in the request path."""
     text = ctx.fields["role_tag"]
     try:
@@ -194,22 +194,22 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
-    denied = await find(view, _place(_given(ctx)), Denied)
+    denied = await find(view, _deny_list_key(_requested_tag(ctx)), Denied)
     if denied is None:
         raise NotFound("the role tag is not in the deny list")
     return Response(data={"creation_time": rfc3339_of(denied.created)})
 
 
 async def _deny(ctx: HandlerContext, view: StorageView) -> Response:
-    tag = _given(ctx)
+    tag = _requested_tag(ctx)
     if len(await view.list("denied", limit=DENIED_MAX)) >= DENIED_MAX:
         raise FailedPrecondition(
             f"the deny list has reached its limit of {DENIED_MAX} tags: re-create the role and issue new tags"
         )
-    view.put(_place(tag), msgspec.msgpack.encode(Denied(tag=tag, created=int(ctx.now.timestamp()))))
+    view.put(_deny_list_key(tag), msgspec.msgpack.encode(Denied(tag=tag, created=int(ctx.now.timestamp()))))
     return Response()
 
 
 async def _allow(ctx: HandlerContext, view: StorageView) -> Response:
-    view.delete(_place(_given(ctx)))
+    view.delete(_deny_list_key(_requested_tag(ctx)))
     return Response()

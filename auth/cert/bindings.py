@@ -134,7 +134,7 @@ def chain_to(
     ended = not own.not_valid_before_utc <= now <= own.not_valid_after_utc
     try:
         if is_authority(trusted[0]):
-            return _verified(trusted, shown, now)
+            return _verify_chain(trusted, shown, now)
         above = [candidate for candidate in (*trusted[1:], *shown.others) if candidate.subject == own.issuer]
     except verification.VerificationError:
         why = (
@@ -174,7 +174,7 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
     return True
 
 
-def _verified(
+def _verify_chain(
     trusted: Sequence[x509.Certificate], shown: ClientCertificate, now: datetime
 ) -> Sequence[x509.Certificate]:
     issuers = {certificate.issuer.public_bytes() for certificate in (shown.certificate, *shown.others)}

@@ -14,7 +14,14 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.auth.cert.revocation import CrlMetadata, check_crl, check_successor, described, fetched, parsed
+from holdfast.auth.cert.revocation import (
+    CrlMetadata,
+    build_crl_metadata,
+    check_crl,
+    check_successor,
+    fetch_crl,
+    parse_crl,
+)
 from holdfast.auth.common.http_client import BYTES_MAX, check_signed_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.core.plugin import (
@@ -45,7 +52,7 @@ _LIST: Mapping[str, Field] = {
 async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datetime) -> None:
     """Raise Revoked if a CRL lists a certificate of the chain, or cannot be trusted."""
     for name in await view.list("crls", limit=LISTS_MAX):
-        listed = await view.parsed(f"crls/{name}", _listed)
+        listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
         for place, certificate in enumerate(chain):
             if listed is None or not listed.about(certificate):
                 continue
@@ -66,7 +73,7 @@ async def fetch_next(
     """
     now, due = int(context.now.timestamp()), list[tuple[str, CrlMetadata]]()
     for name in await view.list("crls", limit=LISTS_MAX):
-        listed = await view.parsed(f"crls/{name}", _listed)
+        listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
         if listed is None or not listed.url:
             continue
         age_s, overdue = now - listed.fetched, 0 < listed.next_update <= now
@@ -75,7 +82,7 @@ async def fetch_next(
     problem: HoldfastError | None = None
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
         try:
-            crl = parsed(await context.compute(fetched, listed.url))
+            crl = parse_crl(await context.compute(fetch_crl, listed.url))
             known = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
             check_successor(
                 crl, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
@@ -83,7 +90,7 @@ async def fetch_next(
         except (Unavailable, InvalidArgument) as error:
             problem = error
             continue
-        _put(view, name, crl, described(crl, listed.url, context.now, fail_open=listed.fail_open))
+        _put(view, name, crl, build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open))
         return True
     if problem is not None:
         raise problem
@@ -95,7 +102,7 @@ def _put(view: StorageView, name: str, found: x509.CertificateRevocationList, li
     view.put(f"revoked/{name}", found.public_bytes(Encoding.DER))
 
 
-def _listed(record: bytes | None) -> CrlMetadata | None:
+def _decode_crl_metadata(record: bytes | None) -> CrlMetadata | None:
     return decoded(CrlMetadata, record)
 
 
@@ -109,8 +116,8 @@ class _Lists(Records[CrlMetadata]):
         crl, url = ctx.data["crl"], ctx.data["url"]
         if bool(crl) == bool(url):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
-        parsed_crl = parsed(crl.encode() if crl else await ctx.compute(fetched, check_signed_url(url, "url")))
-        listed = described(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
+        parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_signed_url(url, "url")))
+        listed = build_crl_metadata(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), parsed_crl, listed)
         return listed, ()
 

@@ -125,7 +125,7 @@ class CertMethod:
             return None
         if not config.disable_binding:
             try:
-                shown = _shown(ctx)
+                shown = _client_certificate(ctx)
                 await _check(ctx, view, role, shown)
             except LoginRejected:
                 shown = None
@@ -154,14 +154,14 @@ class CertMethod:
         return await lists.fetch_next(context, view, self.authorities)
 
 
-def _shown(ctx: HandlerContext) -> ClientCertificate:
+def _client_certificate(ctx: HandlerContext) -> ClientCertificate:
     if not ctx.certificates:
         raise LoginRejected("the client presented no certificate")
     return ClientCertificate(ctx.certificates)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    shown, wanted = _shown(ctx), ctx.data["name"].lower()
+    shown, wanted = _client_certificate(ctx), ctx.data["name"].lower()
     problem = "the role does not exist" if wanted else "no roles exist"
     for name in (wanted,) if wanted else await _ROLES.names(view, TRIED_MAX):
         role = await _ROLES.load(view, name)
@@ -239,7 +239,7 @@ def _check_role(role: Role) -> Sequence[str]:
     return ()
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     return Config(**{name: ctx.data[name] for name in _CONFIG})
 
 
@@ -250,7 +250,7 @@ def _settings_shown(config: Config) -> dict[str, Any]:
 _SETTINGS = Settings(
     Config,
     _CONFIG,
-    _made,
+    _config_from_request,
     _settings_shown,
     help="Configure the settings that apply to all roles.",
     default=Config(),

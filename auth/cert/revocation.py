@@ -63,12 +63,12 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
         return not self.key_id or not key_id or key_id == self.key_id
 
 
-def fetched(url: str) -> bytes:
+def fetch_crl(url: str) -> bytes:
     """Fetch a CRL. Blocks. Raises Unavailable."""
     return fetch(_WHO_LISTS, url) or b""
 
 
-def parsed(encoded: bytes) -> x509.CertificateRevocationList:
+def parse_crl(encoded: bytes) -> x509.CertificateRevocationList:
     """Parse a CRL in PEM, DER or base64. Raises InvalidArgument."""
     try:
         if encoded[:1] != b"0" and b"-----BEGIN" not in encoded:
@@ -82,7 +82,9 @@ def parsed(encoded: bytes) -> x509.CertificateRevocationList:
     return crl
 
 
-def described(found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool) -> CrlMetadata:
+def build_crl_metadata(
+    found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool
+) -> CrlMetadata:
     """Return the metadata to store with a CRL."""
     try:
         key_id = found.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier

@@ -45,7 +45,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     not_before_leeway: int = 0
 
 
-def verified(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:
+def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:
     """Return a JWT's claims if one of the keys verifies its signature. Raises Refused."""
     if not keys:
         raise LoginRejected("the JWT names a key that is not in the issuer's key set")
@@ -86,7 +86,7 @@ def check(role: Role, claims: Mapping[str, Any], issuer: str, now: datetime) -> 
     """Validate the times and bound claims of a JWT, and return the values that matched. Raises Refused."""
     _check_times(role, claims, now.timestamp())
     names = ("iss", "sub", "aud", *role.bound_claims)
-    return check_bound(role, {name: _texts(claim(claims, name)) for name in names}, issuer)
+    return check_bound(role, {name: _claim_strings(claim(claims, name)) for name in names}, issuer)
 
 
 def check_bound(role: Role, said: MatchedClaims, issuer: str) -> MatchedClaims:
@@ -106,7 +106,7 @@ def check_bound(role: Role, said: MatchedClaims, issuer: str) -> MatchedClaims:
         raise LoginRejected("the JWT has an aud claim, but the role has no bound_audiences")
     fits = matches if role.bound_claims_type == "glob" else str.__eq__
     for name, wanted in role.bound_claims.items():
-        allowed = _texts(wanted)
+        allowed = _claim_strings(wanted)
         matching = [text for text in said.get(name, ()) if any(fits(value, text) for value in allowed)]
         if not matching:
             raise LoginRejected(f"the claim {name} does not match bound_claims")
@@ -181,7 +181,7 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
     return value
 
 
-def _texts(value: Any) -> list[str]:
+def _claim_strings(value: Any) -> list[str]:
     items = value if isinstance(value, list) else [] if value is None else [value]
     return [str(item).lower() if isinstance(item, bool) else str(item) for item in items]
 

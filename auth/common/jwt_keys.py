@@ -69,7 +69,7 @@ class ProviderThrottles:
         self.provider = ThrottledCall()
 
 
-async def described(ctx: HandlerContext, view: StorageView, config: Config) -> dict[str, Any]:
+async def fetch_discovery_document(ctx: HandlerContext, view: StorageView, config: Config) -> dict[str, Any]:
     """Return the provider's discovery document, throttled. Raises Unavailable."""
     asking = await view.parsed("config", ProviderThrottles)
     document: dict[str, Any] = await asking.provider(ctx, provider, config.discovery_url, config.ca_pem)
@@ -129,7 +129,7 @@ async def verified_claims(
     """Verify a JWT's signature and return its claims. kept: the storage path of fetched keys. Raises Refused or
     Unavailable.
     """
-    return claims.verified(token, await keys_for(ctx, view, config, _key_id(token), kept), config.algorithms)
+    return claims.verify_jwt(token, await keys_for(ctx, view, config, _key_id(token), kept), config.algorithms)
 
 
 def _key_id(token: str) -> str:

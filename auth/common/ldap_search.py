@@ -110,21 +110,23 @@ def authenticate_user(directory: Directory, name: str, password: str) -> Person 
     """Authenticate a user. Returns None for invalid credentials. Raises Unavailable if no server can be reached."""
     if not password:  # many servers treat an empty password as an anonymous bind, which succeeds
         return None
-    return _somewhere(directory, name, password)
+    return _query_with_failover(directory, name, password)
 
 
 def look_up(directory: Directory, name: str) -> Person | None:
     """Look up a user who has been authenticated in another way. Raises as `recognise` does."""
-    return _somewhere(directory, name, None)
+    return _query_with_failover(directory, name, None)
 
 
 def canonical_name(directory: Directory, name: str) -> str:
     """Resolve a user name before its password is tried; "" if it has no canonical name. Raises as `recognise`."""
-    person = _somewhere(directory, name, None, alias_only=True)
+    person = _query_with_failover(directory, name, None, alias_only=True)
     return "" if person is None else person.alias.lower()
 
 
-def _somewhere(directory: Directory, name: str, password: str | None, *, alias_only: bool = False) -> Person | None:
+def _query_with_failover(
+    directory: Directory, name: str, password: str | None, *, alias_only: bool = False
+) -> Person | None:
     """Query the servers in order until one responds. password: None to skip the user's bind."""
     try:
         import ldap3
@@ -136,7 +138,7 @@ def _somewhere(directory: Directory, name: str, password: str | None, *, alias_o
     reason = ""
     for url in directory.urls():
         try:
-            return _asked(ldap3, directory, url, name, password, alias_only=alias_only)
+            return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
         except _Refused:
             raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
         except (exceptions.LDAPException, OSError) as error:
@@ -144,7 +146,7 @@ def _somewhere(directory: Directory, name: str, password: str | None, *, alias_o
     raise Unavailable(f"the LDAP server cannot be reached: {reason}")
 
 
-def _asked(
+def _query_server(
     ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
     timeout_s = min(directory.request_timeout or WAITS_S, WAITS_S)

@@ -31,7 +31,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[str, ...] = ()
 
 
-def named(ctx: HandlerContext) -> str:
+def requested_name(ctx: HandlerContext) -> str:
     """Return the name in the request path, in lower case."""
     return str(ctx.fields["name"]).lower()
 

@@ -154,7 +154,7 @@ class GcpMethod:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, config = ctx.data["role"].lower(), await _SETTINGS.load(view)
     role = await _ROLES.admitting(ctx, view, name)
-    said, metadata = await _said(ctx, view, config, role, ctx.data["jwt"].strip())
+    said, metadata = await _verify_claims(ctx, view, config, role, ctx.data["jwt"].strip())
     claims.check(claims.Role(bound_audiences=_audiences(said, name), user_claim="sub"), said, "", ctx.now)
     metadata = {"role": name, "role_id": role.role_id, **metadata}
     _check(role, metadata)
@@ -166,7 +166,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     return role.params.login(alias, display_name=metadata["service_account_email"] or alias, metadata=metadata)
 
 
-async def _said(
+async def _verify_claims(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, token: str
 ) -> tuple[Mapping[str, Any], Mapping[str, str]]:
     """Verify a JWT and return its claims and the login's metadata. Raises Refused.
@@ -293,7 +293,7 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:  
     return msgspec.structs.replace(role, role_id=role.role_id or ctx.random_bytes(16).hex())
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     custom_endpoint = ctx.data["custom_endpoint"]
     places = {
         name: check_url(custom_endpoint[name], "custom_endpoint").rstrip("/")
@@ -325,15 +325,15 @@ def _stays(config: Config) -> dict[str, Any]:
     return {"custom_endpoint": places, "iam_alias": config.iam_alias, "gce_alias": config.gce_alias}
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     return {**_stays(config), **({"client_email": config.credentials.client_email} if config.credentials else {})}
 
 
 _SETTINGS = Settings(
     Config,
     _CONFIG,
-    _made,
-    _shown,
+    _config_from_request,
+    _config_response,
     help="Configure the Google API endpoints, the credentials and the entity aliases.",
     stays=_stays,
 )

@@ -73,7 +73,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         raise InvalidArgument(
             "the role does not exist, is not an OIDC role, or does not allow this redirect_uri", field="role"
         )
-    discovery = await key_source.described(ctx, view, config)
+    discovery = await key_source.fetch_discovery_document(ctx, view, config)
     state = State(
         client_nonce=ctx.data["client_nonce"],
         expires=int(ctx.now.timestamp()) + VALID_S,
@@ -124,7 +124,7 @@ def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
     return state
 
 
-async def exchanged(ctx: HandlerContext, view: StorageView, config: Config, state: State) -> str:
+async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, state: State) -> str:
     """Exchange the authorization code for an ID token. Raises Refused or Unavailable."""
     body = {
         "grant_type": "authorization_code",
@@ -133,15 +133,15 @@ async def exchanged(ctx: HandlerContext, view: StorageView, config: Config, stat
         "code_verifier": state.verifier,
         "client_id": config.client_id,
     }
-    place = str((await key_source.described(ctx, view, config)).get("token_endpoint", ""))
+    place = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
     check_url(place, "oidc_discovery_url")
-    id_token = (await ctx.compute(posted, place, config, tuple(body.items()))).get("id_token")
+    id_token = (await ctx.compute(post_form, place, config, tuple(body.items()))).get("id_token")
     if not isinstance(id_token, str):
         raise LoginRejected("the provider returned no ID token for the authorization code")
     return id_token
 
 
-def posted(place: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:
+def post_form(place: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:
     """POST a form to the provider and return the response, even an OAuth error. Blocks. Raises Unavailable."""
     headers = [("Content-Type", "application/x-www-form-urlencoded")]
     if config.client_secret:

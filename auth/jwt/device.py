@@ -38,7 +38,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     """Start a login and return the verification URL, user code, poll interval and state. Raises Unavailable."""
     place = await _endpoint(ctx, view, config, "device_authorization_endpoint")
     body = (("client_id", config.client_id), ("scope", browser.scopes(role)))
-    response = await ctx.compute(browser.posted, place, config, body)
+    response = await ctx.compute(browser.post_form, place, config, body)
     try:
         ends = int(ctx.now.timestamp()) + int(response["expires_in"])
         state = State(client_nonce=ctx.data["client_nonce"], expires=ends, role=name, code=str(response["device_code"]))
@@ -56,7 +56,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     return {"auth_url": url, "user_code": shown[1], "poll_interval": str(every_s), "state": sealed}
 
 
-async def polled(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[str, str]:
+async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[str, str]:
     """Poll the provider and return the role name and the ID token.
 
     Raises FailedPrecondition while authorization is pending, Refused or Unavailable.
@@ -64,7 +64,7 @@ async def polled(ctx: HandlerContext, view: StorageView, config: Config) -> tupl
     state = browser.opened(ctx, config, State)
     place = await _endpoint(ctx, view, config, "token_endpoint")
     body = (("grant_type", _GRANT), ("device_code", state.code), ("client_id", config.client_id))
-    response = await ctx.compute(browser.posted, place, config, body)
+    response = await ctx.compute(browser.post_form, place, config, body)
     problem = response.get("error")
     if problem in ("authorization_pending", "slow_down"):
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
@@ -74,7 +74,7 @@ async def polled(ctx: HandlerContext, view: StorageView, config: Config) -> tupl
 
 
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:
-    place = str((await key_source.described(ctx, view, config)).get(name, ""))
+    place = str((await key_source.fetch_discovery_document(ctx, view, config)).get(name, ""))
     if not place:
         raise Unavailable(f"the provider has no {name}, so it does not support the device flow")
     return check_url(place, "oidc_discovery_url")

@@ -188,7 +188,7 @@ class JwtMethod:
 
         def check(role: Role, known: Mapping[str, str]) -> None:
             if _SAID in known:
-                claims.check_bound(_bound(role, config), json.loads(known[_SAID]), config.bound_issuer)
+                claims.check_bound(_with_default_audience(role, config), json.loads(known[_SAID]), config.bound_issuer)
 
         return await _ROLES.login_now(metadata, view, check)
 
@@ -217,14 +217,14 @@ async def _begin(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _poll(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
-    name, token = await device.polled(ctx, view, config)
+    name, token = await device.poll_for_token(ctx, view, config)
     return await _returned(ctx, view, config, name, token, nonce=None)
 
 
 async def _return(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
     state = browser.opened(ctx, config, browser.State)
-    token = await browser.exchanged(ctx, view, config, state)
+    token = await browser.exchange_code(ctx, view, config, state)
     return await _returned(ctx, view, config, state.role, token, nonce=state.nonce)
 
 
@@ -235,7 +235,7 @@ async def _returned(
     role = await _ROLES.load(view, name)
     if role is None or role.role_type != "oidc":
         raise LoginRejected("the OIDC role no longer exists")
-    said = await _said(ctx, view, config, token)
+    said = await _verify_claims(ctx, view, config, token)
     if str(said.get("iss", "")).rstrip("/") != config.discovery_url.rstrip("/"):
         raise LoginRejected("the iss claim does not match oidc_discovery_url")
     if nonce is not None and said.get("nonce") != nonce:
@@ -265,17 +265,17 @@ async def _recognised(ctx: HandlerContext, view: StorageView, config: Config, na
         raise LoginRejected("the role does not exist")
     if role.role_type != "jwt":
         raise LoginRejected("the role has role_type oidc, so it does not accept a JWT directly")
-    return _login_of(ctx, role, name, config, await _said(ctx, view, config, ctx.data["jwt"].strip()))
+    return _login_of(ctx, role, name, config, await _verify_claims(ctx, view, config, ctx.data["jwt"].strip()))
 
 
-async def _said(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
+async def _verify_claims(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
     """Verify a JWT's signature and return its claims. Raises Refused."""
     if not (config.public_keys or config.jwks_url or config.discovery_url):
         raise LoginRejected("the auth method is not configured: write to its path config")
     return await key_source.verified_claims(ctx, view, config, token)
 
 
-def _bound(role: Role, config: Config) -> Role:
+def _with_default_audience(role: Role, config: Config) -> Role:
     """Return the role with its default audience: the client ID, for an OIDC role without bound_audiences."""
     if role.role_type != "oidc" or role.bound_audiences:
         return role
@@ -283,14 +283,14 @@ def _bound(role: Role, config: Config) -> Role:
 
 
 def _login_of(ctx: HandlerContext, role: Role, name: str, config: Config, said: Mapping[str, Any]) -> Login:
-    fitting = claims.check(_bound(role, config), said, config.bound_issuer, ctx.now)
+    fitting = claims.check(_with_default_audience(role, config), said, config.bound_issuer, ctx.now)
     check_network(ctx, role.params)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}
     login = role.params.login(who, display_name=who, metadata=metadata, known={_SAID: json.dumps(fitting)})
     return msgspec.structs.replace(login, groups=claims.groups(role, said))
 
 
-def _shown(config: Config) -> dict[str, Any]:
+def _config_response(config: Config) -> dict[str, Any]:
     of_discovery = bool(config.discovery_url)
     return {
         "jwks_url": config.jwks_url,
@@ -306,7 +306,7 @@ def _shown(config: Config) -> dict[str, Any]:
     }
 
 
-async def _made(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     data = ctx.data
     sources = [name for name in ("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys") if data[name]]
     if len(sources) != 1:
@@ -366,8 +366,8 @@ _ROLES = Roles(Role, ROLE, _check)
 _SETTINGS = Settings(
     Config,
     CONFIG,
-    _made,
-    _shown,
+    _config_from_request,
+    _config_response,
     help="Configure the keys that verify JWTs, and the OIDC client.",
     default=Config(),
     asks_outside=True,

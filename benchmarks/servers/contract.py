@@ -14,7 +14,7 @@ class ServerError(Exception):
     """A server could not be started or prepared."""
 
 
-class NotOffered(Exception):
+class UnsupportedFeature(Exception):
     """A server lacks a feature that a workload needs. The message names the feature."""
 
 

@@ -10,7 +10,7 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 
 from holdfast.benchmarks import sample_secrets
-from holdfast.benchmarks.servers.contract import Access, NotOffered
+from holdfast.benchmarks.servers.contract import Access, UnsupportedFeature
 from holdfast.benchmarks.servers.fixtures import ENCRYPT, IMPORT, MACHINES, NAME, PERSONS, passwords
 from holdfast.benchmarks.wire.contract import WRONG, Call, Headers
 from holdfast.proto.v1 import kv_pb2, logical_pb2
@@ -62,7 +62,7 @@ class GrpcCalls:
 
     def encrypt_many(self, count: int) -> Call:
         if not self._access.encrypts:
-            raise NotOffered("transit engine")
+            raise UnsupportedFeature("transit engine")
         request = logical_pb2.ExecuteRequest(
             operation=logical_pb2.OPERATION_WRITE,
             path=ENCRYPT,
@@ -105,7 +105,7 @@ class GrpcCalls:
 
     def _login(self, path: str, given: dict[str, str], then_get: Sequence[int]) -> Call:
         def then(answer: bytes) -> Call | None:
-            return _in_turn(_headers(_token(answer)), then_get)
+            return _chain_reads(_headers(_token(answer)), then_get)
 
         request = logical_pb2.ExecuteRequest(
             operation=logical_pb2.OPERATION_WRITE, path=path, data=json.dumps(given).encode()
@@ -135,11 +135,11 @@ def _get(headers: Headers, number: int) -> Call:
     return Call(_KV + b"Get", headers, _framed(kv_pb2.GetRequest(path=sample_secrets.path(number))), wrong)
 
 
-def _in_turn(headers: Headers, numbers: Sequence[int]) -> Call | None:
+def _chain_reads(headers: Headers, numbers: Sequence[int]) -> Call | None:
     """Return a chain of sequential reads."""
     if not numbers:
         return None
-    return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _in_turn(headers, numbers[1:]))
+    return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _chain_reads(headers, numbers[1:]))
 
 
 def _written(answer: bytes) -> str:

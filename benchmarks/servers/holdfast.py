@@ -82,7 +82,7 @@ class StartedHoldfast(Holdfast):
         name = f"holdfast@{ref}" if ref else "holdfast"
         folder.mkdir(parents=True)
         self._folder = folder
-        self.cluster = _created(folder, nodes, ref)
+        self.cluster = _create_cluster(folder, nodes, ref)
         try:
             self.cluster.start()
             self.cluster.wait_listening()
@@ -93,7 +93,7 @@ class StartedHoldfast(Holdfast):
             self.admin = ClientConfig(
                 addresses=self.cluster.addresses, ca_file=self.cluster.ca_file, token=keys.root_token, timeout_s=120
             )
-            _keep_audit_log(self.admin, folder)
+            _enable_audit_log(self.admin, folder)
             super().__init__(name, self.admin, ())
         except (errors.HoldfastError, LocalClusterError) as error:
             self.close()
@@ -148,15 +148,15 @@ class _Paths:
 
     def write(self, path: str, data: dict[str, Any]) -> dict[str, Any]:
         try:
-            return _whole(self._logical.write(path, data))
+            return _response_dict(self._logical.write(path, data))
         except errors.HoldfastError as error:
             raise ServerError(str(error)) from error
 
     def read(self, path: str) -> dict[str, Any]:
-        return _whole(self._logical.read(path))
+        return _response_dict(self._logical.read(path))
 
 
-def _whole(answer: LogicalResponse) -> dict[str, Any]:
+def _response_dict(answer: LogicalResponse) -> dict[str, Any]:
     return {"data": answer.data, "auth": answer.auth}
 
 
@@ -168,13 +168,13 @@ def _allocated(file: Path) -> int:
         return 0
 
 
-def _keep_audit_log(config: ClientConfig, folder: Path) -> None:
+def _enable_audit_log(config: ClientConfig, folder: Path) -> None:
     file = {"file_path": f"{folder.resolve()}/{{node_id}}-audit.log"}
     with Client(config) as client:
         client.logical.write("sys/audit/file", {"type": "file", "options": file})
 
 
-def _created(folder: Path, nodes: int, ref: str) -> LocalCluster:
+def _create_cluster(folder: Path, nodes: int, ref: str) -> LocalCluster:
     if not ref:
         return LocalCluster.create(folder / "cluster", nodes)
     source = checkout.check_out(ref, folder / "source")

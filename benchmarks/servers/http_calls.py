@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from holdfast.benchmarks import sample_secrets
-from holdfast.benchmarks.servers.contract import Access, NotOffered
+from holdfast.benchmarks.servers.contract import Access, UnsupportedFeature
 from holdfast.benchmarks.servers.fixtures import ENCRYPT, MACHINES, NAME, PERSONS, passwords
 from holdfast.benchmarks.wire.contract import WRONG, Call, Headers
 
@@ -28,14 +28,14 @@ class HttpCalls:
         return Call(_DATA + sample_secrets.path(number).encode(), self._headers, body, _written)
 
     def get_many(self, numbers: Sequence[int]) -> Call:
-        raise NotOffered(f"request for {len(numbers)} secrets at once")
+        raise UnsupportedFeature(f"request for {len(numbers)} secrets at once")
 
     def put_many(self, numbers: Sequence[int]) -> Call:
-        raise NotOffered(f"request that writes {len(numbers)} secrets")
+        raise UnsupportedFeature(f"request that writes {len(numbers)} secrets")
 
     def encrypt_many(self, count: int) -> Call:
         if not self._access.encrypts:
-            raise NotOffered("transit engine")
+            raise UnsupportedFeature("transit engine")
 
         def wrong(answer: bytes) -> str:
             return "" if answer.count(b'"vault:v1:') == count else WRONG
@@ -53,7 +53,7 @@ class HttpCalls:
         return Call(path, self._headers, b"", wrong, secrets=0, method=b"GET")
 
     def watch(self, number: int) -> Call:
-        raise NotOffered(f"way to watch {sample_secrets.path(number)}")
+        raise UnsupportedFeature(f"way to watch {sample_secrets.path(number)}")
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
         credentials = {"role_id": self._access.role_id, "secret_id": self._access.secret_id}
@@ -64,7 +64,7 @@ class HttpCalls:
 
     def _login(self, path: str, given: dict[str, str], then_get: Sequence[int]) -> Call:
         def then(answer: bytes) -> Call | None:
-            return _in_turn(_headers(_token(answer)), then_get)
+            return _chain_reads(_headers(_token(answer)), then_get)
 
         return Call(
             f"/v1/{path}".encode(),
@@ -93,11 +93,11 @@ def _get(headers: Headers, number: int) -> Call:
     return Call(_DATA + sample_secrets.path(number).encode(), headers, b"", wrong, method=b"GET")
 
 
-def _in_turn(headers: Headers, numbers: Sequence[int]) -> Call | None:
+def _chain_reads(headers: Headers, numbers: Sequence[int]) -> Call | None:
     """Return a chain of sequential reads."""
     if not numbers:
         return None
-    return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _in_turn(headers, numbers[1:]))
+    return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _chain_reads(headers, numbers[1:]))
 
 
 def _written(answer: bytes) -> str:

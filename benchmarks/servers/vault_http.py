@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from holdfast.benchmarks.servers.contract import NotOffered, ServerError
+from holdfast.benchmarks.servers.contract import ServerError, UnsupportedFeature
 from holdfast.benchmarks.servers.fixtures import prepare
 from holdfast.benchmarks.servers.http_calls import HttpCalls
 from holdfast.benchmarks.wire.contract import Connection
@@ -56,10 +56,10 @@ class VaultHttp:
         return [Http2Connection(self._address, self._tls) for _ in range(count)]
 
     def connect_everywhere(self, count: int) -> list[Connection]:
-        raise NotOffered(f"other node to open {count} connections to: its standby nodes pass requests on")
+        raise UnsupportedFeature(f"other node to open {count} connections to: its standby nodes pass requests on")
 
     def sdk(self) -> ClientConfig:
-        raise NotOffered("Python SDK of ours")
+        raise UnsupportedFeature("Python SDK of ours")
 
     def close(self) -> None:
         """Leave the server running."""

@@ -19,7 +19,7 @@ class NotInstalled(Exception):
     """A required package is missing. The message says how to install it."""
 
 
-class Answer(NamedTuple):
+class WireResponse(NamedTuple):
     """A response. `failure` is empty on success, and `again` says whether the failure is retryable."""
 
     failure: str
@@ -67,7 +67,7 @@ class Connection(Protocol):
     def flush(self) -> bool:
         """Write as much as the socket accepts. Return True if everything was sent."""
 
-    def receive(self) -> list[tuple[int, Answer]]:
+    def receive(self) -> list[tuple[int, WireResponse]]:
         """Return the available responses, each with its request number. Raises ConnectionLost."""
 
     def close(self) -> None:

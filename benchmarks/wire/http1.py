@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 
-from holdfast.benchmarks.wire.contract import Answer, Call, ConnectionLost
+from holdfast.benchmarks.wire.contract import Call, ConnectionLost, WireResponse
 from holdfast.benchmarks.wire.tls import TlsStream
 
 _AGAIN = {b"429", b"503", b"504"}
@@ -41,7 +41,7 @@ class Http1Connection:
     def flush(self) -> bool:
         return self._stream.flush()
 
-    def receive(self) -> list[tuple[int, Answer]]:
+    def receive(self) -> list[tuple[int, WireResponse]]:
         self._in += self._stream.read()
         head, mark, rest = self._in.partition(_END)
         if not mark:
@@ -54,7 +54,10 @@ class Http1Connection:
         self._in = b""  # no pipelining, so no data can follow
         code = status.split()[1]
         return [
-            (self._number, Answer("" if code[:1] == b"2" else f"HTTP status {code.decode()}", body, code in _AGAIN))
+            (
+                self._number,
+                WireResponse("" if code[:1] == b"2" else f"HTTP status {code.decode()}", body, code in _AGAIN),
+            )
         ]
 
 

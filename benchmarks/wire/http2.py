@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from holdfast.benchmarks.wire.contract import Answer, Call, ConnectionLost, Headers, NotInstalled
+from holdfast.benchmarks.wire.contract import Call, ConnectionLost, Headers, NotInstalled, WireResponse
 from holdfast.benchmarks.wire.tls import TlsStream
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -120,10 +120,10 @@ class Http2Connection:
     def flush(self) -> bool:
         return self._stream.flush()
 
-    def receive(self) -> list[tuple[int, Answer]]:
+    def receive(self) -> list[tuple[int, WireResponse]]:
         data = self._in + self._stream.read()
         at, end = 0, len(data)
-        done: list[tuple[int, Answer]] = []
+        done: list[tuple[int, WireResponse]] = []
         while end - at >= 9:
             high, low, kind, flags, number = _frame.unpack_from(data, at)
             stop = at + 9 + (high << 8 | low)
@@ -165,7 +165,7 @@ class Http2Connection:
             last = start + self._frame_max >= len(body)
             self._stream.write(_framed(_DATA, _END_STREAM if last else 0, number, part))
 
-    def _answered(self, kind: int, flags: int, number: int, payload: bytes) -> Answer | None:
+    def _answered(self, kind: int, flags: int, number: int, payload: bytes) -> WireResponse | None:
         """Process a DATA or HEADERS frame, and return the response if the frame completes it."""
         stream = self._under_way.get(number)
         if kind == _DATA:
@@ -176,9 +176,9 @@ class Http2Connection:
         if stream is None:
             return None
         if flags & (_PADDED | _PRIORITY):
-            payload = _bare(kind, flags, payload)
+            payload = _strip_padding(kind, flags, payload)
         if kind == _DATA and stream.lasting:
-            return Answer("", payload)
+            return WireResponse("", payload)
         if kind == _DATA:
             stream.parts.append(payload)
         elif flags & _END_HEADERS:
@@ -191,7 +191,7 @@ class Http2Connection:
             return None
         del self._under_way[number]
         failure, again = stream.status or _UNKNOWN
-        return Answer(failure, stream.parts[0] if len(stream.parts) == 1 else b"".join(stream.parts), again)
+        return WireResponse(failure, stream.parts[0] if len(stream.parts) == 1 else b"".join(stream.parts), again)
 
     def _status(self, block: bytes) -> _Status | None:
         """Return the success or failure status in a header block, or None if the block has no status."""
@@ -207,7 +207,9 @@ class Http2Connection:
             self._statuses.clear()
         return self._statuses.setdefault(block, _status_of(headers))
 
-    def _control(self, kind: int, flags: int, number: int, payload: bytes, done: list[tuple[int, Answer]]) -> None:
+    def _control(
+        self, kind: int, flags: int, number: int, payload: bytes, done: list[tuple[int, WireResponse]]
+    ) -> None:
         if kind == _SETTINGS and not flags & _ACK:
             self._settings(payload)
             self._stream.write(_framed(_SETTINGS, _ACK, 0, b""))
@@ -217,7 +219,7 @@ class Http2Connection:
             self._send_window += int.from_bytes(payload)
         elif kind == _RST_STREAM and number in self._under_way:
             del self._under_way[number]
-            done.append((number, Answer(f"the stream was reset with code {int.from_bytes(payload)}", b"")))
+            done.append((number, WireResponse(f"the stream was reset with code {int.from_bytes(payload)}", b"")))
         elif kind == _GOAWAY:
             raise ConnectionLost(f"the server sent GOAWAY with code {int.from_bytes(payload[4:8])}")
         elif kind == _CONTINUATION:
@@ -249,7 +251,7 @@ def _codec() -> tuple[Any, Any]:
     return hpack.Encoder(), hpack.Decoder()
 
 
-def _bare(kind: int, flags: int, payload: bytes) -> bytes:
+def _strip_padding(kind: int, flags: int, payload: bytes) -> bytes:
     padding = 0
     if flags & _PADDED:
         padding, payload = payload[0], payload[1:]

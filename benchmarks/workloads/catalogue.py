@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
 
-from holdfast.benchmarks.load import Done, closed
+from holdfast.benchmarks.load import LoadResult, run_closed_loop
 from holdfast.benchmarks.servers.contract import Server
-from holdfast.benchmarks.workloads.contract import SECRETS, Go, Plan, Workload
+from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
 from holdfast.benchmarks.workloads.sdk import SDK
 from holdfast.benchmarks.workloads.storm import STORM
 from holdfast.benchmarks.workloads.streams import STREAMS, connected
@@ -21,13 +21,13 @@ SECRETS_EACH = 5
 
 
 @contextmanager
-def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
+def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
     calls = [server.calls.login_machine(chance.sample(range(SECRETS), SECRETS_EACH)) for _ in range(SERVICES)]
 
-    def go(_seconds: float) -> Done:
+    def go(_seconds: float) -> LoadResult:
         """Start all services once. An operation is one service getting its secrets, timed from the common start."""
         with connected(server, SERVICES, SERVICES) as connections:
-            return closed(connections, iter(calls), SERVICES)
+            return run_closed_loop(connections, iter(calls), SERVICES)
 
     yield go
 

@@ -7,13 +7,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from random import Random
 
-from holdfast.benchmarks.load import Done
+from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.servers.contract import Server
 
 SECRETS = 1000
 """The number of secrets that requests are spread over."""
 
-Go = Callable[[float], Done]
+RunLoad = Callable[[float], LoadResult]
 """Applies the load for about the given number of seconds."""
 
 
@@ -41,12 +41,12 @@ class Workload:
 
     summary: a human-readable description.
     secrets: the number of secrets that must be loaded first.
-    ready: sets up a round, such as its connections. Only the `Go` that it yields is measured. Raises NotOffered.
+    ready: sets up a round, such as its connections. Only the `RunLoad` that it yields is measured. Raises NotOffered.
     local: the workload sends no requests to the server.
     """
 
     name: str
     summary: str
-    ready: Callable[[Server, Plan, Random], AbstractContextManager[Go]]
+    ready: Callable[[Server, Plan, Random], AbstractContextManager[RunLoad]]
     secrets: int = SECRETS
     local: bool = False

@@ -11,10 +11,10 @@ from random import Random
 
 from holdfast.benchmarks import sample_secrets
 from holdfast.benchmarks.histogram import Histogram
-from holdfast.benchmarks.load import Done
+from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.servers.contract import Server
 from holdfast.benchmarks.wire.contract import WRONG
-from holdfast.benchmarks.workloads.contract import SECRETS, Go, Plan, Workload
+from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
 from holdfast.client import AsyncClient, CachedKv, Client, ClientConfig, errors
 
 _CACHED = 100
@@ -28,19 +28,19 @@ class _Count:
         self.failures: Counter[str] = Counter()
         self._began, self._cpu_began = time.perf_counter(), time.process_time()
 
-    def done(self) -> Done:
+    def done(self) -> LoadResult:
         wall_s, cpu_s = time.perf_counter() - self._began, time.process_time() - self._cpu_began
         read = len(self.latencies)
-        return Done(read, read, self.failures, wall_s, cpu_s, Histogram.of(self.latencies))
+        return LoadResult(read, read, self.failures, wall_s, cpu_s, Histogram.of(self.latencies))
 
 
 @contextmanager
-def _reads(server: Server, plan: Plan, chance: Random) -> Iterator[Go]:
+def _reads(server: Server, plan: Plan, chance: Random) -> Iterator[RunLoad]:
     config = server.sdk()
     yield lambda seconds: asyncio.run(_read(config, plan.in_flight, seconds, chance))
 
 
-async def _read(config: ClientConfig, in_flight: int, seconds: float, chance: Random) -> Done:
+async def _read(config: ClientConfig, in_flight: int, seconds: float, chance: Random) -> LoadResult:
     async with AsyncClient(config) as client:
         await client.kv.get(sample_secrets.path(0))  # the first call opens the connection
         count = _Count()
@@ -64,7 +64,7 @@ async def _read(config: ClientConfig, in_flight: int, seconds: float, chance: Ra
 
 
 @contextmanager
-def _cached_reads(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
+def _cached_reads(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
     with Client(server.sdk()) as client:
         cache = CachedKv(client, max_age_s=3600)
         numbers = chance.sample(range(SECRETS), _CACHED)
@@ -73,7 +73,7 @@ def _cached_reads(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
         for path in paths:
             cache.get(path)
 
-        def go(seconds: float) -> Done:
+        def go(seconds: float) -> LoadResult:
             count = _Count()
             until_ns = time.perf_counter_ns() + int(seconds * 1e9)
             while time.perf_counter_ns() < until_ns:

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from random import Random
 
-from holdfast.benchmarks.load import Done, closed, due_times_ns, opened
+from holdfast.benchmarks.load import LoadResult, due_times_ns, run_closed_loop, run_open_loop
 from holdfast.benchmarks.servers.contract import Server
-from holdfast.benchmarks.workloads.contract import SECRETS, Go, Plan, Workload
+from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
 from holdfast.benchmarks.workloads.streams import connected
 
 READS_PER_S = 40.0
@@ -21,9 +21,9 @@ LOGINS = 64
 """The number of concurrent logins. Retryable failures are retried."""
 
 
-def _reads(*, in_storm: bool) -> Callable[[Server, Plan, Random], AbstractContextManager[Go]]:
+def _reads(*, in_storm: bool) -> Callable[[Server, Plan, Random], AbstractContextManager[RunLoad]]:
     @contextmanager
-    def ready(server: Server, plan: Plan, chance: Random) -> Iterator[Go]:
+    def ready(server: Server, plan: Plan, chance: Random) -> Iterator[RunLoad]:
         reads = itertools.cycle([server.calls.get(number) for number in chance.sample(range(SECRETS), SECRETS)])
         logins = itertools.repeat(dataclasses.replace(server.calls.login_person(), patient=True))
         with (
@@ -33,11 +33,13 @@ def _reads(*, in_storm: bool) -> Callable[[Server, Plan, Random], AbstractContex
             for connection in (*readers, *people):
                 connection.open()
 
-            def go(seconds: float) -> Done:
-                storm = threading.Thread(target=closed, args=(people, logins, LOGINS, seconds))
+            def go(seconds: float) -> LoadResult:
+                storm = threading.Thread(target=run_closed_loop, args=(people, logins, LOGINS, seconds))
                 if in_storm:
                     storm.start()
-                done = opened(readers, reads, due_times_ns(plan.per_second or READS_PER_S, seconds, chance.random))
+                done = run_open_loop(
+                    readers, reads, due_times_ns(plan.per_second or READS_PER_S, seconds, chance.random)
+                )
                 if in_storm:
                     storm.join()
                 return done

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from random import Random
 
-from holdfast.benchmarks.load import Done, closed, due_times_ns, opened
+from holdfast.benchmarks.load import LoadResult, due_times_ns, run_closed_loop, run_open_loop
 from holdfast.benchmarks.sample_secrets import IN_A_FOLDER, folder
 from holdfast.benchmarks.servers.contract import Calls, Server
 from holdfast.benchmarks.wire.contract import Call, Connection
-from holdfast.benchmarks.workloads.contract import SECRETS, Go, Plan, Workload
+from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
 
 BATCH = 100
 ENCRYPTED = 1000
@@ -42,7 +42,7 @@ def stream(
     """
 
     @contextmanager
-    def ready(server: Server, plan: Plan, chance: Random) -> Iterator[Go]:
+    def ready(server: Server, plan: Plan, chance: Random) -> Iterator[RunLoad]:
         made = make(server.calls, chance)
         calls = iter(made) if once else itertools.cycle(made)
         in_flight = min(plan.in_flight * (4 if crowd else 1), at_once_max)
@@ -50,10 +50,10 @@ def stream(
             for connection in connections:
                 connection.open()
 
-            def go(seconds: float) -> Done:
+            def go(seconds: float) -> LoadResult:
                 if plan.per_second:
-                    return opened(connections, calls, due_times_ns(plan.per_second, seconds, chance.random))
-                return closed(connections, calls, in_flight, seconds)
+                    return run_open_loop(connections, calls, due_times_ns(plan.per_second, seconds, chance.random))
+                return run_closed_loop(connections, calls, in_flight, seconds)
 
             yield go
 

@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from random import Random
 
 from holdfast.benchmarks.histogram import Histogram
-from holdfast.benchmarks.load import Done
-from holdfast.benchmarks.servers.contract import NotOffered, Server, ServerError
+from holdfast.benchmarks.load import LoadResult
+from holdfast.benchmarks.servers.contract import Server, ServerError, UnsupportedFeature
 from holdfast.benchmarks.wire.contract import Call, Connection
-from holdfast.benchmarks.workloads.contract import Go, Plan, Workload
+from holdfast.benchmarks.workloads.contract import Plan, RunLoad, Workload
 from holdfast.benchmarks.workloads.streams import connected
 from holdfast.proto.v1.kv_pb2 import WatchResponse
 
@@ -66,11 +66,15 @@ class _Watchers:
 
 def _refused(failure: str) -> Exception:
     """Return the exception for a failed watch. Older servers do not implement the method."""
-    return NotOffered("Watch") if failure.startswith("gRPC status 12") else ServerError(f"the watch failed: {failure}")
+    return (
+        UnsupportedFeature("Watch")
+        if failure.startswith("gRPC status 12")
+        else ServerError(f"the watch failed: {failure}")
+    )
 
 
 @contextmanager
-def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
+def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
     number = chance.randrange(10)
     watch, put = server.calls.watch(number), server.calls.put(number)
     with connected(server, _CONNECTIONS, _CONNECTIONS) as connections, connected(server, 1, 1) as (writer,):
@@ -80,7 +84,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
         if len(watchers.hear(_STANDING, _STANDING_S)) < WATCHERS:
             raise ServerError(f"{server.name} did not establish {WATCHERS:,} watches within {_STANDING_S:.0f} s")
 
-        def go(seconds: float) -> Done:
+        def go(seconds: float) -> LoadResult:
             """Write sequentially. An operation is one watcher's notification, timed from when the write was sent."""
             latencies: list[int] = []
             failures: Counter[str] = Counter()
@@ -96,7 +100,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[Go]:
                     failures[refused[0] if refused else "not notified of a change"] += WATCHERS - len(heard)
                     break
             wall_s, cpu_s = time.perf_counter() - began, time.process_time() - cpu_began
-            return Done(len(latencies), 0, failures, wall_s, cpu_s, Histogram.of(latencies))
+            return LoadResult(len(latencies), 0, failures, wall_s, cpu_s, Histogram.of(latencies))
 
         yield go
 

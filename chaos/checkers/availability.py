@@ -35,7 +35,7 @@ class ServesThrough:
             for operation in operations(entries)
             if operation.done is not None and operation.outcome == "ok" and operation.invoke.f in self.served
         ]
-        held = _held(entries, self.fault)
+        held = _active_intervals(entries, self.fault)
         silent: list[object] = [
             {"from_s": round(start / 1e9, 1), "until_s": round(end / 1e9, 1)}
             for since, until in held
@@ -70,7 +70,7 @@ class RefusesWrites:
     name: str = "refuses-writes"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        held = [(since + self.after_s * 1e9, until) for since, until in _held(entries, self.fault)]
+        held = [(since + self.after_s * 1e9, until) for since, until in _active_intervals(entries, self.fault)]
         tried = [
             operation.done
             for operation in operations(entries)
@@ -92,7 +92,7 @@ class RefusesWrites:
         )
 
 
-def _held(entries: Sequence[Entry], fault: str) -> list[tuple[int, int]]:
+def _active_intervals(entries: Sequence[Entry], fault: str) -> list[tuple[int, int]]:
     """Return the intervals in which the fault was active, in nanoseconds since the run began."""
     spans: list[tuple[int, int]] = []
     since: int | None = None

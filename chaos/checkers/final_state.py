@@ -77,7 +77,7 @@ class NothingReadable:
         read = 0
         for path in [*_files(evidence), *captures]:
             read += 1
-            leaks += [str(path) for marker in markers if _holds(path, marker)]
+            leaks += [str(path) for marker in markers if _file_contains(path, marker)]
         wire_mib = sum(path.stat().st_size for path in captures) / 2**20
         where = f"disks, logs, and {wire_mib:.1f} MiB from the wire" if captures else "disks and logs"
         return verdict(
@@ -96,7 +96,7 @@ def _files(evidence: Evidence) -> Iterator[Path]:
             yield from (path for path in root.rglob("*") if path.is_file() and not path.is_symlink())
 
 
-def _holds(path: Path, marker: bytes) -> bool:
+def _file_contains(path: Path, marker: bytes) -> bool:
     tail = b""
     with path.open("rb") as file:
         while part := file.read(_READ_BYTES):

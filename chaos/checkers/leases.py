@@ -50,7 +50,7 @@ class LeasesKeepTime:
     name: str = "leases-keep-time"
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
-        leases, led = _leases(entries), _led(entries, self.grace_s * _S)
+        leases, led = _leases(entries), _leader_intervals(entries, self.grace_s * _S)
         wrong: list[object] = []
         looked_at = 0
         for key, lease in leases.items():
@@ -95,7 +95,7 @@ def _leases(entries: Sequence[Entry]) -> dict[str, _Lease]:
     return leases
 
 
-def _led(entries: Sequence[Entry], grace_ns: float) -> list[tuple[float, float]]:
+def _leader_intervals(entries: Sequence[Entry], grace_ns: float) -> list[tuple[float, float]]:
     """Return the intervals with an unsealed leader, minus each grace period; all time if nothing was monitored."""
     led: list[tuple[float, float]] = []
     watched, leader, highest, since, seen = False, ("", -1), -1, 0.0, 0.0

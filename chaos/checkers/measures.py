@@ -95,7 +95,7 @@ def latency_ms(share: float) -> Callable[[Sequence[Entry]], float | None]:
     return of
 
 
-def _wrong(checker: NothingLost | NothingStale) -> Callable[[Sequence[Entry]], int]:
+def _violation_counter(checker: NothingLost | NothingStale) -> Callable[[Sequence[Entry]], int]:
     def count(entries: Sequence[Entry]) -> int:
         violations = checker.check(entries, Evidence(Path(), {})).details.get("count", 0)
         return int(violations)
@@ -115,8 +115,8 @@ UNKNOWN = Figure("unknown", _count("info"))
 UNAVAILABLE = Figure("unavailable_s", unavailable_s)
 TIME_TO_SEAL = Figure("time_to_seal_s", time_to_seal_s)
 TIME_TO_SERVE = Figure("time_to_serve_s", _serving)
-LOST = Figure("lost", _wrong(NothingLost()))
-STALE = Figure("stale", _wrong(NothingStale()))
+LOST = Figure("lost", _violation_counter(NothingLost()))
+STALE = Figure("stale", _violation_counter(NothingStale()))
 REFUSALS = Figure("refusals", refusals)
 P50 = Figure("p50_ms", latency_ms(0.50))
 P99 = Figure("p99_ms", latency_ms(0.99))

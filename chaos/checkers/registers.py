@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
-from holdfast.chaos.checkers.versioned_register import Act, Known, Step
+from holdfast.chaos.checkers.versioned_register import OperationKind, OperationOutcome, Step
 from holdfast.chaos.history import Entry, Operation, operations
 
-_ACTS = {"read": Act.READ, "write": Act.WRITE, "cas": Act.CAS}
-_KNOWN = {"ok": Known.DONE, "fail": Known.NOT_DONE, "info": Known.UNKNOWN}
+_ACTS = {"read": OperationKind.READ, "write": OperationKind.WRITE, "cas": OperationKind.CAS}
+_KNOWN = {"ok": OperationOutcome.DONE, "fail": OperationOutcome.NOT_DONE, "info": OperationOutcome.UNKNOWN}
 
 
 def by_key(entries: Sequence[Entry]) -> dict[str, list[Step]]:
@@ -32,7 +32,7 @@ def step_of(operation: Operation) -> Step:
         known=known,
         called=invoke.time_ns,
         returned=math.inf if returned_ns is None else returned_ns,
-        version=(done.version or 0) if done is not None and known is Known.DONE else 0,
-        value=(done.value if done is not None else None) if act is Act.READ else invoke.value,
-        expected=(invoke.version or 0) if act is Act.CAS else 0,
+        version=(done.version or 0) if done is not None and known is OperationOutcome.DONE else 0,
+        value=(done.value if done is not None else None) if act is OperationKind.READ else invoke.value,
+        expected=(invoke.version or 0) if act is OperationKind.CAS else 0,
     )

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from holdfast.chaos.checkers.contract import Evidence, Verdict
 from holdfast.chaos.checkers.registers import by_key
-from holdfast.chaos.checkers.versioned_register import Act, Known, Step
+from holdfast.chaos.checkers.versioned_register import OperationKind, OperationOutcome, Step
 from holdfast.chaos.history import FINAL, Entry
 
 SHOWN_MAX = 20
@@ -36,9 +36,9 @@ class NothingLost:
         looked_at = 0
         unread: list[str] = []
         for key, steps in by_key(entries).items():
-            done = [step for step in steps if step.known is Known.DONE]
-            reads = [step for step in done if step.act is Act.READ]
-            written = {step.version: step for step in done if step.act is not Act.READ}
+            done = [step for step in steps if step.known is OperationOutcome.DONE]
+            reads = [step for step in done if step.act is OperationKind.READ]
+            written = {step.version: step for step in done if step.act is not OperationKind.READ}
             final = [step.version for step in reads if step.index in finals]
             if not final:
                 unread.append(key)
@@ -75,7 +75,7 @@ class NothingStale:
         stale: list[object] = []
         looked_at = 0
         for key, steps in by_key(entries).items():
-            done = [step for step in steps if step.known is Known.DONE]
+            done = [step for step in steps if step.known is OperationOutcome.DONE]
             looked_at += len(done)
             seen = _newest_by_end(done)
             ends = [end for end, _ in seen]

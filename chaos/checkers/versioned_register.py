@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 
-class Act(enum.Enum):
+class OperationKind(enum.Enum):
     """The kind of a register operation."""
 
     READ = "read"
@@ -23,7 +23,7 @@ class Act(enum.Enum):
     CAS = "cas"
 
 
-class Known(enum.Enum):
+class OperationOutcome(enum.Enum):
     """The outcome of a register operation."""
 
     DONE = "done"
@@ -42,8 +42,8 @@ class Step:
     """
 
     index: int
-    act: Act
-    known: Known
+    act: OperationKind
+    known: OperationOutcome
     called: float
     returned: float = math.inf
     version: int = 0
@@ -68,7 +68,9 @@ class _Refuted(Exception):
 def refute(steps: Iterable[Step]) -> Violation | None:
     """Return a violation if no order of the operations explains the results, otherwise None."""
     try:
-        _Register([step for step in steps if not (step.act is Act.READ and step.known is not Known.DONE)]).check()
+        _Register(
+            [step for step in steps if not (step.act is OperationKind.READ and step.known is not OperationOutcome.DONE)]
+        ).check()
     except _Refuted as refuted:
         return refuted.violation
     return None
@@ -76,23 +78,23 @@ def refute(steps: Iterable[Step]) -> Violation | None:
 
 class _Register:
     def __init__(self, steps: Sequence[Step]) -> None:
-        self._reads = [step for step in steps if step.act is Act.READ]
+        self._reads = [step for step in steps if step.act is OperationKind.READ]
         self._writes: dict[int, Step] = {}
         self._unknown: dict[object, Step] = {}
         self._failed: dict[object, Step] = {}
         for step in steps:
-            if step.act is not Act.READ:
+            if step.act is not OperationKind.READ:
                 self._take(step)
 
     def _take(self, step: Step) -> None:
-        if step.known is Known.UNKNOWN:
+        if step.known is OperationOutcome.UNKNOWN:
             self._unknown[step.value] = step
-        elif step.known is Known.NOT_DONE:
+        elif step.known is OperationOutcome.NOT_DONE:
             self._failed[step.value] = step
         else:
             if step.version < 1:
                 raise _Refuted(f"a write returned version {step.version}", step)
-            if step.act is Act.CAS and step.version != step.expected + 1:
+            if step.act is OperationKind.CAS and step.version != step.expected + 1:
                 raise _Refuted(f"a cas on version {step.expected} returned version {step.version}", step)
             if (other := self._writes.get(step.version)) is not None:
                 raise _Refuted(f"two writes returned version {step.version}", other, step)
@@ -117,7 +119,7 @@ class _Register:
                 if (failed := self._failed.get(read.value)) is not None:
                     raise _Refuted("a read returned a value whose write had definitely failed", failed, read)
                 raise _Refuted(f"version {read.version} was read with a value that was never written", read)
-            if write.act is Act.CAS and write.expected != read.version - 1:
+            if write.act is OperationKind.CAS and write.expected != read.version - 1:
                 raise _Refuted(f"a cas on version {write.expected} created version {read.version}", write, read)
             self._writes[read.version] = write
         elif write.value != read.value:
@@ -144,7 +146,7 @@ class _Register:
         swaps: dict[int, list[Step]] = {}
         free: list[Step] = []
         for step in sorted(self._unknown.values(), key=lambda step: step.called):
-            (free if step.act is Act.WRITE else swaps.setdefault(step.expected + 1, [])).append(step)
+            (free if step.act is OperationKind.WRITE else swaps.setdefault(step.expected + 1, [])).append(step)
         free.reverse()
         for version in sorted(limits):
             limit = limits[version]

@@ -12,8 +12,8 @@ from typing import Any, TextIO
 
 import click
 
-from holdfast.chaos.drills.contract import Typed
-from holdfast.chaos.drills.folder import FOLDER, UNSEEN, Folder
+from holdfast.chaos.drills.contract import LoggedCommand
+from holdfast.chaos.drills.folder import FOLDER, UNRECORDED, Folder
 from holdfast.client import ClientConfig
 from holdfast.client.cli.app import App, Group
 from holdfast.client.cli.argv import Vocabulary, normalize
@@ -41,14 +41,14 @@ class DrillApp(App):
         return config
 
 
-def beyond(said: str) -> bool:
+def modifies_machine(said: str) -> bool:
     """Return whether a command, given as its `words`, modifies this machine, which may host a real node."""
     parts = said.split()
     names = " ".join(part for part in parts if not part.startswith("-"))
     return names in ("operator raft recover apply", "server") or "-join-token" in parts
 
 
-class Heard:
+class ErrorTee:
     """Wraps standard error and copies the first error message to the file descriptor `listener`."""
 
     def __init__(self, stream: TextIO, listener: int) -> None:
@@ -89,8 +89,8 @@ def main() -> None:
     began_s = time.monotonic()
     # Fork, because some commands replace their process with the node's.
     if (child := os.fork()) == 0:
-        sys.stderr = Heard(sys.stderr, write_fd)
-        if beyond(command):
+        sys.stderr = ErrorTee(sys.stderr, write_fd)
+        if modifies_machine(command):
             click.echo(
                 f"Error: `holdfast {command}` changes this machine and not the drill's cluster. Nothing was done.",
                 err=True,
@@ -102,8 +102,8 @@ def main() -> None:
     os.close(write_fd)
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     error = os.read(read_fd, ERROR_BYTES_MAX).decode(errors="replace")
-    if not os.environ.get(UNSEEN):
-        folder.write_typed(Typed(command, began_s, time.monotonic(), code, error))
+    if not os.environ.get(UNRECORDED):
+        folder.write_typed(LoggedCommand(command, began_s, time.monotonic(), code, error))
     sys.exit(code if code >= 0 else 128 - code)
 
 

@@ -10,7 +10,7 @@ from holdfast.chaos.world import World
 
 
 @dataclass(frozen=True)
-class Shape:
+class DrillSettings:
     """The settings that a drill copies from the configured cluster; never a name, an address or a key.
 
     grace_s: `seal.quorum_loss_grace`, in seconds. The other fields are as in a node's configuration.
@@ -37,7 +37,7 @@ class Shape:
 
 
 @dataclass(frozen=True)
-class Typed:
+class LoggedCommand:
     """A `holdfast` command that an operator ran. Times are monotonic, in seconds.
 
     words: the command and flag names, without values.
@@ -56,7 +56,7 @@ class Typed:
 
 
 @dataclass(frozen=True)
-class NodeSeen:
+class NodeObservation:
     """A node's seal status. progress: the number of key shares submitted in the current unseal attempt."""
 
     sealed: bool
@@ -64,7 +64,7 @@ class NodeSeen:
 
 
 @dataclass(frozen=True)
-class Seen:
+class DrillObservation:
     """An observation of the drill at one moment.
 
     nodes: the nodes that respond.
@@ -72,8 +72,8 @@ class Seen:
     served: whether the application's requests succeed.
     """
 
-    typed: Sequence[Typed] = ()
-    nodes: Mapping[str, NodeSeen] = field(default_factory=dict)
+    typed: Sequence[LoggedCommand] = ()
+    nodes: Mapping[str, NodeObservation] = field(default_factory=dict)
     members: Mapping[str, bool] = field(default_factory=dict)
     served: bool = False
 
@@ -92,7 +92,7 @@ class Step:
     """
 
     name: str
-    reached: Callable[[Seen], bool]
+    reached: Callable[[DrillObservation], bool]
     command: str
 
 
@@ -118,7 +118,7 @@ class Incident:
     runbook: Sequence[str]
     alert: str
     steps: Sequence[Step]
-    inject: Callable[[World, Shape], Mapping[str, str]] = lambda _world, _shape: {}
+    inject: Callable[[World, DrillSettings], Mapping[str, str]] = lambda _world, _shape: {}
     prepare: Sequence[str] = ()
     mishap: Sequence[str] = ()
     nodes_min: int = 1

@@ -13,9 +13,9 @@ from typing import Any
 
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.cluster import PROBE_TIMEOUT_S, ChaosCluster, wait_serving
-from holdfast.chaos.drills.contract import Incident, NodeSeen, Seen, Shape
-from holdfast.chaos.drills.folder import UNSEEN, Folder, shell
-from holdfast.chaos.drills.report import Record, clock, facts, hint, names_in, text
+from holdfast.chaos.drills.contract import DrillObservation, DrillSettings, Incident, NodeObservation
+from holdfast.chaos.drills.folder import UNRECORDED, Folder, shell
+from holdfast.chaos.drills.report import Record, clock, expand_variables, facts, hint, text
 from holdfast.chaos.history import History
 from holdfast.chaos.hosts.links import Links
 from holdfast.chaos.hosts.proxy import ProxyHost
@@ -31,7 +31,7 @@ ORDERS = {"database": "postgres://shop@db.example/orders", "password": "only-of-
 """The secret that the application reads, at `secret/shop/orders`."""
 
 
-class Watch:
+class ClusterObserver:
     """Observes the cluster on demand. Each observation takes at most a few seconds."""
 
     def __init__(self, cluster: ChaosCluster, folder: Folder) -> None:
@@ -41,12 +41,12 @@ class Watch:
         with cluster.client(timeout_s=30.0) as client:
             client.kv.put("shop/orders", ORDERS)
 
-    def look(self) -> Seen:
+    def look(self) -> DrillObservation:
         """Return the current state of the cluster and the commands run so far."""
         statuses: Mapping[str, SealStatus] = self._cluster.ask_all(lambda client: client.sys.seal_status())
-        return Seen(
+        return DrillObservation(
             typed=self._folder.typed(),
-            nodes={node_id: NodeSeen(status.sealed, status.progress) for node_id, status in statuses.items()},
+            nodes={node_id: NodeObservation(status.sealed, status.progress) for node_id, status in statuses.items()},
             members=self._members(),
             served=self._served(),
         )
@@ -74,7 +74,7 @@ class Watch:
 SERVES_S = 60.0
 """The timeout, in seconds, for the new cluster to serve, and for an incident or a rehearsed step to take effect."""
 
-LOOKS_EVERY_S = 0.3
+POLL_INTERVAL_S = 0.3
 DRILL_S_MAX = 8 * 3600.0
 """An abandoned drill ends after this many seconds."""
 
@@ -83,7 +83,7 @@ class Drill:
     """One drill. say: prints a line to the operator. answers: the shell's output descriptor; None to inherit."""
 
     def __init__(
-        self, incident: Incident, shape: Shape, folder: Folder, say: Callable[[str], None], answers: int | None
+        self, incident: Incident, shape: DrillSettings, folder: Folder, say: Callable[[str], None], answers: int | None
     ) -> None:
         self._incident, self._shape, self._folder, self._say, self._answers = incident, shape, folder, say, answers
 
@@ -93,7 +93,7 @@ class Drill:
         Raises FaultError, HostError or ClusterError if the cluster or the incident cannot be set up.
         """
         with self._world() as (world, cluster):
-            watch = Watch(cluster, self._folder)
+            watch = ClusterObserver(cluster, self._folder)
             try:
                 self._break(world, cluster, watch)
                 record = Record(self._incident, time.monotonic())
@@ -153,7 +153,7 @@ class Drill:
         numbered = {f"NODE_{number}": address for number, address in enumerate(addresses, 1)}
         self._folder.write_environment({"HOLDFAST_ADDR": ",".join(addresses), **numbered, **names}, addresses)
 
-    def _break(self, world: World, cluster: ChaosCluster, watch: Watch) -> None:
+    def _break(self, world: World, cluster: ChaosCluster, watch: ClusterObserver) -> None:
         """Stage the incident and wait until it takes effect."""
         self._say(
             "The cluster serves an application, the shop. An incident is about to occur; the timer starts with"
@@ -173,7 +173,7 @@ class Drill:
         """Run a setup command without recording it. Raises FaultError with its error output."""
         result = subprocess.run(
             [*shell(interactive=False), "-c", line],
-            env={**self._folder.environment(), UNSEEN: "1"},
+            env={**self._folder.environment(), UNRECORDED: "1"},
             capture_output=True,
             text=True,
             check=False,
@@ -183,7 +183,7 @@ class Drill:
             raise FaultError(f"`{line}` failed: {result.stderr.strip()}")
 
     def _alert(self) -> None:
-        self._say(f"\nALERT  {names_in(self._incident.alert, self._folder.names)}\n")
+        self._say(f"\nALERT  {expand_variables(self._incident.alert, self._folder.names)}\n")
         self._say(
             "You are on call, and the time runs. `holdfast` speaks to the drill's cluster here, and to no other.\n"
             f"  another terminal   . {self._folder.environment_file}\n"
@@ -193,7 +193,7 @@ class Drill:
             "  the end            exit\n"
         )
 
-    def _people(self, record: Record, watch: Watch) -> None:
+    def _people(self, record: Record, watch: ClusterObserver) -> None:
         """Run the operator's shell, interactively or from standard input, until it exits."""
         interactive = sys.stdin.isatty()
         if interactive:
@@ -216,7 +216,7 @@ class Drill:
         while record.waiting is not None and time.monotonic() < end_s:
             self._look(record, watch)
 
-    def _rehearse(self, record: Record, watch: Watch) -> None:
+    def _rehearse(self, record: Record, watch: ClusterObserver) -> None:
         """Run the runbook's commands in order. Stop at a step that has no effect."""
         while (step := record.waiting) is not None:
             self._say(f"$ {step.command}")
@@ -231,9 +231,9 @@ class Drill:
                 if time.monotonic() > end_s:
                     return
 
-    def _look(self, record: Record, watch: Watch) -> bool:
+    def _look(self, record: Record, watch: ClusterObserver) -> bool:
         """Observe the cluster and print newly reached steps. Return whether there were any."""
-        time.sleep(LOOKS_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
         began_s = time.monotonic()
         reached = record.look(watch.look(), time.monotonic())
         for step in reached:

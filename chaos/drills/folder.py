@@ -19,7 +19,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.chaos.drills import cleanup
-from holdfast.chaos.drills.contract import Typed
+from holdfast.chaos.drills.contract import LoggedCommand
 
 FOREIGN = ("HOLDFAST_", "VAULT_")
 """The prefixes of environment variables that may refer to another cluster."""
@@ -27,7 +27,7 @@ FOREIGN = ("HOLDFAST_", "VAULT_")
 FOLDER = "HOLDFAST_DRILL"
 """The environment variable that holds the path of the drill's folder."""
 
-UNSEEN = "HOLDFAST_DRILL_UNSEEN"
+UNRECORDED = "HOLDFAST_DRILL_UNSEEN"
 """The environment variable that marks a command as setup, which is not recorded."""
 
 REMOVED_WITHIN_S = 30.0
@@ -98,16 +98,16 @@ class Folder:
         new.write_text(f"{seen_s}\n{text}")
         new.replace(self.path / "next-step")
 
-    def write_typed(self, typed: Typed) -> None:
+    def write_typed(self, typed: LoggedCommand) -> None:
         """Append a command to the command log. Safe for concurrent writers."""
         with (self.path / "typed.jsonl").open("ab", buffering=0) as file:
             file.write(msgspec.json.encode(typed) + b"\n")
 
-    def typed(self) -> list[Typed]:
+    def typed(self) -> list[LoggedCommand]:
         """Return the logged commands in order of their start times."""
         file = self.path / "typed.jsonl"
         lines = file.read_text().splitlines() if file.exists() else []
-        return sorted((Typed(**json.loads(line)) for line in lines), key=lambda typed: typed.began_s)
+        return sorted((LoggedCommand(**json.loads(line)) for line in lines), key=lambda typed: typed.began_s)
 
 
 def without_clusters(environment: Mapping[str, str]) -> dict[str, str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from holdfast.chaos.drills.contract import NOTICED, SERVED, Incident, Seen, Shape, Step
+from holdfast.chaos.drills.contract import NOTICED, SERVED, DrillObservation, DrillSettings, Incident, Step
 from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.nemesis.network import isolate
 from holdfast.chaos.nemesis.processes import kill
@@ -12,17 +12,17 @@ from holdfast.chaos.nemesis.targets import resolve
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
-SHOWS_S = 60.0
+FAULT_TIMEOUT_S = 60.0
 """The real seconds that a fault has to take effect, in addition to the nodes' grace period."""
 
 _EACH_OTHER_HOLDER = "for share in $OTHER_SHARES; do holdfast operator unseal {flags} - < $share; done"
 
 
-def all_seal(world: World, shape: Shape) -> Mapping[str, str]:
+def all_seal(world: World, shape: DrillSettings) -> Mapping[str, str]:
     """Isolate all nodes until they seal. If they would not seal on quorum loss, kill and restart them instead."""
     if shape.nodes > 1 and shape.seal_on_quorum_loss:
         parted = isolate("all").inject(world)
-        if not world.until(lambda: _all_sealed(world), SHOWS_S + shape.grace_s):
+        if not world.until(lambda: _all_sealed(world), FAULT_TIMEOUT_S + shape.grace_s):
             raise FaultError("the nodes did not seal themselves")
         parted.heal()
     else:
@@ -30,7 +30,7 @@ def all_seal(world: World, shape: Shape) -> Mapping[str, str]:
     return {}
 
 
-def leader_is_lost(world: World, shape: Shape) -> Mapping[str, str]:  # noqa: ARG001
+def leader_is_lost(world: World, shape: DrillSettings) -> Mapping[str, str]:  # noqa: ARG001
     """Destroy the leader and its disk, and start a replacement node that has not joined yet."""
     (old,) = resolve(world, "leader")
     world.cluster.kill(old)
@@ -48,11 +48,11 @@ def _all_sealed(world: World) -> bool:
         return False
 
 
-def _unsealed(seen: Seen) -> bool:
+def _unsealed(seen: DrillObservation) -> bool:
     return bool(seen.nodes) and not any(node.sealed for node in seen.nodes.values())
 
 
-def _a_share_was_taken(seen: Seen) -> bool:
+def _a_share_was_taken(seen: DrillObservation) -> bool:
     return any(node.progress or not node.sealed for node in seen.nodes.values())
 
 

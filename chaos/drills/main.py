@@ -10,7 +10,7 @@ from typing import Any, TextIO
 import click
 
 from holdfast.chaos.cluster import ClusterError
-from holdfast.chaos.drills.contract import Shape
+from holdfast.chaos.drills.contract import DrillSettings
 from holdfast.chaos.drills.drill import Drill
 from holdfast.chaos.drills.folder import FOREIGN, TemporaryFolder
 from holdfast.chaos.drills.incidents import INCIDENTS
@@ -45,7 +45,7 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
         return
     if incident not in INCIDENTS:
         raise click.ClickException(f"unknown incident {incident!r}; choose from {', '.join(INCIDENTS)}")
-    definition, cluster_shape = INCIDENTS[incident], Shape(**shape)
+    definition, cluster_shape = INCIDENTS[incident], DrillSettings(**shape)
     if cluster_shape.nodes < definition.nodes_min:
         raise click.ClickException(f"{incident} needs {definition.nodes_min} nodes: use -nodes={definition.nodes_min}")
     for number in (signal.SIGTERM, signal.SIGHUP):
@@ -63,7 +63,7 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
     except KeyboardInterrupt:
         _say("The drill was ended, and its cluster is gone.", sys.stderr)
         sys.exit(INTERRUPTED)
-    _answer(facts, f"\n{text}", form)
+    _print_result(facts, f"\n{text}", form)
     sys.exit(DONE if facts["done"] else NOT_DONE)
 
 
@@ -79,10 +79,12 @@ def _list(form: str) -> None:
     ]
     rows = [(incident.name, f"{incident.minutes} min", incident.summary) for incident in INCIDENTS.values()]
     text = table(("Incident", "Plan for", "What happens"), rows)
-    _answer({"incidents": facts}, f"{text}\n\nStart a drill: holdfast operator drill {next(iter(INCIDENTS))}", form)
+    _print_result(
+        {"incidents": facts}, f"{text}\n\nStart a drill: holdfast operator drill {next(iter(INCIDENTS))}", form
+    )
 
 
-def _answer(facts: dict[str, Any], text: str, form: str) -> None:
+def _print_result(facts: dict[str, Any], text: str, form: str) -> None:
     click.echo({Format.JSON: to_json, Format.YAML: to_yaml}.get(Format(form), lambda _: text)(facts))
 
 

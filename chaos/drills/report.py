@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from holdfast.chaos.drills.contract import NOTICED, Incident, Seen, Shape, Step, Typed
+from holdfast.chaos.drills.contract import NOTICED, DrillObservation, DrillSettings, Incident, LoggedCommand, Step
 from holdfast.client.cli.output import plain, table
 
 
@@ -17,9 +17,9 @@ class Record:
     incident: Incident
     alert_s: float
     reached: dict[str, float] = field(default_factory=dict)
-    typed: Sequence[Typed] = ()
+    typed: Sequence[LoggedCommand] = ()
 
-    def look(self, seen: Seen, now_s: float) -> list[Step]:
+    def look(self, seen: DrillObservation, now_s: float) -> list[Step]:
         """Record an observation and return the newly reached steps."""
         seen = replace(seen, typed=[typed for typed in seen.typed if typed.began_s >= self.alert_s])
         self.typed = seen.typed
@@ -34,7 +34,7 @@ class Record:
         """The first runbook step that has not been reached, or None if all have."""
         return next((step for step in self.incident.steps if step.name not in self.reached), None)
 
-    def wrong(self) -> list[Typed]:
+    def wrong(self) -> list[LoggedCommand]:
         """Return the commands that were rejected or failed."""
         return [typed for typed in self.typed if typed.error]
 
@@ -51,7 +51,7 @@ def hint(record: Record) -> str:
     return f"Until {step.name}:\n\n  {step.command}\n\nWhy: {runbook(record.incident)}\n"
 
 
-def facts(record: Record, shape: Shape, *, rehearsed: bool) -> dict[str, Any]:
+def facts(record: Record, shape: DrillSettings, *, rehearsed: bool) -> dict[str, Any]:
     """Return the machine-readable report. Times are seconds since the alert."""
     done = record.waiting is None
     return {
@@ -115,7 +115,7 @@ def _times(record: Record) -> list[tuple[str, float, float]]:
     return [(name, at_s, at_s - before[place]) for place, (name, at_s) in enumerate(in_order)]
 
 
-def names_in(text_: str, names: Mapping[str, str]) -> str:
+def expand_variables(text_: str, names: Mapping[str, str]) -> str:
     """Substitute the drill shell's $VARIABLES in a string."""
     for name in sorted(names, key=len, reverse=True):  # $NEW_ADDRESS before $NEW
         text_ = text_.replace(f"${name}", names[name])

@@ -43,7 +43,7 @@ class Link(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Quality:
+class LinkImpairment:
     """The impairments of a link.
 
     Probabilities range from 0 to 1. Jitter is uniformly distributed from 0 to `jitter_ms` and is added to the delay.
@@ -64,7 +64,7 @@ class LinkState:
     """The state of the whole network. Links that are not listed are healthy."""
 
     cut: frozenset[Link] = frozenset()
-    quality: Mapping[Link, Quality] = field(default_factory=dict)
+    quality: Mapping[Link, LinkImpairment] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

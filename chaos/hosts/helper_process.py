@@ -11,7 +11,7 @@ from holdfast.chaos.hosts.contract import HostError
 from holdfast.client.parent_watch import kill_on_exit
 
 
-class Helper:
+class HelperProcess:
     """Runs `python -m MODULE ARGUMENT...` until `close` is called or the harness exits."""
 
     def __init__(self, module: str, *arguments: str, keep: Sequence[int] = ()) -> None:

@@ -10,7 +10,7 @@ import itertools
 import threading
 from collections.abc import Callable, Iterable, Mapping
 
-from holdfast.chaos.hosts.contract import Link, LinkState, Quality
+from holdfast.chaos.hosts.contract import Link, LinkImpairment, LinkState
 
 
 class Links:
@@ -26,7 +26,7 @@ class Links:
         """Drop all traffic on these links. Return an idempotent function that restores them."""
         return self._hold(LinkState(cut=frozenset(links)))
 
-    def shape(self, quality: Mapping[Link, Quality]) -> Callable[[], None]:
+    def shape(self, quality: Mapping[Link, LinkImpairment]) -> Callable[[], None]:
         """Impair links and return a function that restores them. If faults overlap on a link, the latest wins."""
         return self._hold(LinkState(quality=dict(quality)))
 
@@ -55,7 +55,7 @@ class Links:
         return release
 
     def _together(self) -> LinkState:
-        quality: dict[Link, Quality] = {}
+        quality: dict[Link, LinkImpairment] = {}
         for state in self._held.values():
             quality.update(state.quality)
         return LinkState(frozenset().union(*(state.cut for state in self._held.values())), quality)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from holdfast.chaos.hosts.capture import CAPTURE
 from holdfast.chaos.hosts.contract import CLIENTS, Endpoint, HostError, LinkState
-from holdfast.chaos.hosts.sandbox import ENCLOSED
+from holdfast.chaos.hosts.sandbox import SANDBOX_ENV_VAR
 from holdfast.chaos.hosts.tools import machine_capabilities, run
 
 NETWORK = "10.77.0"
@@ -22,7 +22,7 @@ DOMAIN = "chaos.test"
 CLIENTS_NAME = f"{CLIENTS}.{DOMAIN}"
 API_PORT, CLUSTER_PORT, METRICS_PORT = 8200, 8201, 8202
 
-_PLACE = 'mount --bind "$0" /etc/hosts && exec "$@"'
+_BIND_HOSTS_SCRIPT = 'mount --bind "$0" /etc/hosts && exec "$@"'
 """Runs in the node's mount namespace to give the node its own /etc/hosts."""
 
 
@@ -53,7 +53,7 @@ class NamespaceHost(ABC):
 
     def open(self, node_ids: Sequence[str]) -> None:
         """Create the network and a namespace for each node. Raises HostError."""
-        if not os.environ.get(ENCLOSED):
+        if not os.environ.get(SANDBOX_ENV_VAR):
             raise HostError(f"the host {self.name} works only inside the sandbox; start runs with holdfast-chaos")
         Path("/run/netns").mkdir(exist_ok=True)
         self._folder.mkdir(parents=True, exist_ok=True)
@@ -100,7 +100,7 @@ class NamespaceHost(ABC):
         return (
             *("nsenter", f"--net=/run/netns/{node_id}"),
             *("unshare", "--mount", "--propagation", "slave"),
-            *("/bin/sh", "-c", _PLACE, str(self.hosts_file(node_id))),
+            *("/bin/sh", "-c", _BIND_HOSTS_SCRIPT, str(self.hosts_file(node_id))),
         )
 
     def hosts_file(self, node_id: str) -> Path:

@@ -15,7 +15,7 @@ import msgspec
 
 from holdfast.chaos.hosts.capture import CAPTURE
 from holdfast.chaos.hosts.contract import Capability, Endpoint, HostError, LinkState
-from holdfast.chaos.hosts.helper_process import Helper
+from holdfast.chaos.hosts.helper_process import HelperProcess
 from holdfast.chaos.hosts.relay import Message
 from holdfast.chaos.hosts.tools import machine_capabilities
 from holdfast.client.local_node import LOOPBACK, free_ports
@@ -35,7 +35,7 @@ class ProxyHost:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._relay: Helper | None = None
+        self._relay: HelperProcess | None = None
         self._endpoints: dict[str, Endpoint] = {}
         self._pids: dict[str, int] = {}
         self._state = LinkState()
@@ -52,7 +52,7 @@ class ProxyHost:
     def open(self, node_ids: Sequence[str]) -> None:
         """Start the relay, and choose ports for each node."""
         self._folder.mkdir(parents=True, exist_ok=True)
-        self._relay = Helper("holdfast.chaos.hosts.relay", str(self.capture))
+        self._relay = HelperProcess("holdfast.chaos.hosts.relay", str(self.capture))
         for node_id in node_ids:
             self.add(node_id)
 
@@ -95,7 +95,9 @@ class ProxyHost:
         for quality in state.quality.values():
             if quality.loss or quality.duplicate or quality.reorder or quality.corrupt:
                 raise HostError("the host proxy cannot drop, duplicate, reorder or corrupt packets; use vswitch")
-        if state != LinkState() and (closed := [node_id for node_id, pid in self._pids.items() if _is_closed(pid)]):
+        if state != LinkState() and (
+            closed := [node_id for node_id, pid in self._pids.items() if _is_uninspectable(pid)]
+        ):
             raise HostError(f"nobody but root sees which connections are those of {', '.join(closed)}")
         self._state = state
         self._tell({})
@@ -111,7 +113,7 @@ class ProxyHost:
         self._relay.tell(msgspec.json.encode(Message(ports, dict(self._pids), cut, slow)) + b"\n")
 
 
-def _is_closed(pid: int) -> bool:
+def _is_uninspectable(pid: int) -> bool:
     """Return whether the process's file descriptors are unreadable, as for a node that protects its memory."""
     try:
         os.listdir(f"/proc/{pid}/fd")

@@ -41,7 +41,7 @@ class Message(msgspec.Struct, frozen=True):
     slow: list[tuple[str, str, float, float, float]] = []
 
 
-class Slowness(NamedTuple):
+class LinkDelay(NamedTuple):
     """The delay, jitter and bandwidth limit of a link."""
 
     delay_ms: float
@@ -56,7 +56,7 @@ class Relay:
         self._capture = capture
         self._pids: dict[str, int] = {}
         self._cut: set[Link] = set()
-        self._slow: dict[Link, Slowness] = {}
+        self._slow: dict[Link, LinkDelay] = {}
         self._changed = asyncio.Condition()
         self._rng = seeded(0, "relay")
         self._tasks: set[asyncio.Task[None]] = set()
@@ -66,7 +66,7 @@ class Relay:
         async with self._changed:
             self._pids = dict(news.pids)
             self._cut = {Link(*pair) for pair in news.cut}
-            self._slow = {Link(source, target): Slowness(*rest) for source, target, *rest in news.slow}
+            self._slow = {Link(source, target): LinkDelay(*rest) for source, target, *rest in news.slow}
             self._changed.notify_all()
         for node_id, pairs in news.ports.items():
             for listen, target in pairs:

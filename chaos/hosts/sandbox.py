@@ -23,10 +23,10 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
-ENCLOSED = "HOLDFAST_CHAOS_ENCLOSED"
+SANDBOX_ENV_VAR = "HOLDFAST_CHAOS_ENCLOSED"
 """Set in the environment of the command."""
 
-IMPOSSIBLE = 125
+EXIT_UNAVAILABLE = 125
 """The exit status if the namespaces cannot be created."""
 
 CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
@@ -34,7 +34,7 @@ MS_REC, MS_PRIVATE = 0x4000, 0x40000
 PR_SET_PDEATHSIG = 1
 
 
-class Impossible(Exception):
+class SandboxUnavailable(Exception):
     """This machine does not allow the namespaces."""
 
 
@@ -43,7 +43,7 @@ def command(argv: Sequence[str]) -> list[str]:
     return [sys.executable, "-m", "holdfast.chaos.hosts.sandbox", *argv]
 
 
-def possible() -> str:
+def unavailable_reason() -> str:
     """Return the reason why the sandbox is unavailable on this machine, or "" if it is available."""
     result = subprocess.run(command(["true"]), capture_output=True, text=True, check=False)
     return "" if result.returncode == 0 else result.stderr.strip() or f"exit status {result.returncode}"
@@ -53,19 +53,19 @@ def main(argv: Sequence[str]) -> int:
     """Run the command and return its exit status."""
     parent = os.getppid()
     os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"  # a non-root user's PATH lacks these
-    _end_with_parent()
+    _set_parent_death_signal()
     if os.getppid() != parent:
-        return IMPOSSIBLE
+        return EXIT_UNAVAILABLE
     try:
         _unshare()
-    except (Impossible, OSError) as problem:
+    except (SandboxUnavailable, OSError) as problem:
         sys.stderr.write(f"namespaces cannot be created: {problem}\n")
-        return IMPOSSIBLE
+        return EXIT_UNAVAILABLE
     ours, theirs = socket.socketpair()
     child = os.fork()
     if child == 0:
         ours.close()
-        os._exit(_first_process(argv, theirs))
+        os._exit(_run_as_init(argv, theirs))
     theirs.close()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda number, _frame: _send(child, number))
@@ -76,24 +76,24 @@ def main(argv: Sequence[str]) -> int:
     return os.waitstatus_to_exitcode(status) if os.WIFEXITED(status) else 128 + os.WTERMSIG(status)
 
 
-def _first_process(argv: Sequence[str], parent: socket.socket) -> int:
+def _run_as_init(argv: Sequence[str], parent: socket.socket) -> int:
     """As PID 1, mount a private /proc and /run, then exec the command."""
     try:
-        _end_with_parent()
+        _set_parent_death_signal()
         with parent:
             parent.send(b"r")
             if not parent.recv(1):
-                return IMPOSSIBLE
+                return EXIT_UNAVAILABLE
         os.setsid()  # terminal signals are forwarded by the parent
         _mount(b"none", b"/", None, MS_REC | MS_PRIVATE)
         _mount(b"proc", b"/proc", b"proc", 0)
         _mount(b"tmpfs", b"/run", b"tmpfs", 0)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        os.execvpe(argv[0], list(argv), {**os.environ, ENCLOSED: "1"})  # noqa: S606
+        os.execvpe(argv[0], list(argv), {**os.environ, SANDBOX_ENV_VAR: "1"})  # noqa: S606
     except (OSError, subprocess.SubprocessError) as problem:
         sys.stderr.write(f"namespaces cannot be used: {problem}\n")
         sys.stderr.flush()
-    return IMPOSSIBLE
+    return EXIT_UNAVAILABLE
 
 
 def _send(pid: int, number: int) -> None:
@@ -111,7 +111,7 @@ def _checked(result: int, what: str) -> None:
         raise OSError(number, f"{what}: {os.strerror(number)}")
 
 
-def _end_with_parent() -> None:
+def _set_parent_death_signal() -> None:
     _checked(_libc().prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0), "prctl")
 
 
@@ -132,7 +132,9 @@ def _unshare() -> None:
     number = ctypes.get_errno()
     reason = "user.max_user_namespaces is reached" if number == errno.ENOSPC else os.strerror(number)
     if os.geteuid() != 0:
-        raise Impossible(f"user namespaces are not allowed here ({reason}); run as root, or use the host 'proxy'")
+        raise SandboxUnavailable(
+            f"user namespaces are not allowed here ({reason}); run as root, or use the host 'proxy'"
+        )
     _checked(libc.unshare(flags), "unshare as root")
 
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from holdfast.chaos.hosts import sandbox
 from holdfast.chaos.hosts.contract import Capability, Host, HostError, LinkState
-from holdfast.chaos.hosts.helper_process import Helper
+from holdfast.chaos.hosts.helper_process import HelperProcess
 from holdfast.chaos.hosts.namespaces import CLIENTS_ADDRESS, NamespaceHost
 from holdfast.chaos.hosts.proxy import ProxyHost
-from holdfast.chaos.hosts.tools import INSTALL, have, machine_capabilities, run
+from holdfast.chaos.hosts.tools import INSTALL, is_installed, machine_capabilities, run
 from holdfast.chaos.hosts.vswitch import VswitchHost
 
 # Nodes in network namespaces, joined by a bridge of the kernel; links are cut by nftables.
@@ -42,7 +42,7 @@ class NetnsHost(NamespaceHost):
         }
     )
 
-    _capturing: Helper | None = None
+    _capturing: HelperProcess | None = None
 
     def close(self) -> None:
         """Stop the capture."""
@@ -66,7 +66,7 @@ class NetnsHost(NamespaceHost):
             "link set br0 up\n",
         )
         run(["nft", "-f", "-"], _TABLE)
-        self._capturing = Helper("holdfast.chaos.hosts.capture", "br0", str(self.capture))
+        self._capturing = HelperProcess("holdfast.chaos.hosts.capture", "br0", str(self.capture))
         self._capturing.tell(b"begin\n")
 
     def _join(self, number: int, node_id: str) -> None:  # noqa: ARG002
@@ -83,7 +83,7 @@ _HOSTS: dict[str, type[NetnsHost | VswitchHost | ProxyHost]] = {
 }
 
 
-def make(name: str, folder: Path, *, seed: int, names: bool) -> Host:
+def create_host(name: str, folder: Path, *, seed: int, names: bool) -> Host:
     """Create the named host without opening it."""
     match name:
         case "netns":
@@ -96,14 +96,14 @@ def make(name: str, folder: Path, *, seed: int, names: bool) -> Host:
 
 
 @functools.cache
-def impossible(name: str) -> str:
+def host_unavailable_reason(name: str) -> str:
     """Return the reason why a host is unavailable on this machine, or "" if it is available."""
     if name == "proxy":
         return ""
     for tool in ("ip", "nsenter", "unshare", *(["nft"] if name == "netns" else [])):
-        if not have(tool):
+        if not is_installed(tool):
             return f"{tool} is not installed; {INSTALL}"
-    return sandbox.possible()
+    return sandbox.unavailable_reason()
 
 
 def choose(needs: Iterable[str], wanted: str = "auto") -> tuple[str, str]:
@@ -114,7 +114,7 @@ def choose(needs: Iterable[str], wanted: str = "auto") -> tuple[str, str]:
             raise HostError(f"unknown host {name!r}; valid hosts are {', '.join(NAMES)}")
         if missing := sorted(set(needs) - _HOSTS[name].own - machine_capabilities()):
             reasons.append(f"{name} has no {', '.join(missing)}")
-        elif reason := impossible(name):
+        elif reason := host_unavailable_reason(name):
             reasons.append(f"{name}: {reason}")
         else:
             return name, ""

@@ -20,7 +20,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.chaos.hosts.capture import ETH_P_ALL, Capture
-from holdfast.chaos.hosts.contract import Link, LinkState, Quality
+from holdfast.chaos.hosts.contract import Link, LinkImpairment, LinkState
 from holdfast.chaos.seeded_random import Random, seeded
 
 # The link impairment model. It does no I/O: it takes the time and a random generator, and returns send times.
@@ -32,10 +32,10 @@ HEADERS = 14 + 20 + 20
 """The size of the Ethernet, IPv4 and TCP headers. They are never corrupted, so that the packet is still delivered."""
 
 
-class BadLink:
+class ImpairedLink:
     """One direction of one link."""
 
-    def __init__(self, quality: Quality, rng: Random) -> None:
+    def __init__(self, quality: LinkImpairment, rng: Random) -> None:
         self.quality = quality
         self._rng = rng
         self._free_at_s = 0.0
@@ -75,7 +75,7 @@ class BadLink:
 
 
 PACKET_OUTGOING = 4
-FRAMES_AT_ONCE = 64
+FRAMES_PER_BATCH = 64
 RECEIVE_BUFFER = 4 * 1024 * 1024
 
 
@@ -92,7 +92,7 @@ class Message(msgspec.Struct, frozen=True):
 
     ports: list[Port] = []  # msgspec copies mutable defaults
     cut: list[tuple[str, str]] = []
-    quality: list[tuple[str, str, Quality]] = []
+    quality: list[tuple[str, str, LinkImpairment]] = []
 
 
 def message(state: LinkState, ports: list[Port] | None = None) -> bytes:
@@ -113,7 +113,7 @@ class Switch:
         self._by_fd: dict[int, str] = {}
         self._by_mac: dict[bytes, str] = {}
         self._cut: frozenset[Link] = frozenset()
-        self._bad: dict[Link, BadLink] = {}
+        self._bad: dict[Link, ImpairedLink] = {}
         self._waiting: list[tuple[float, int, str, bytes]] = []
         self._numbers = itertools.count()
 
@@ -123,7 +123,7 @@ class Switch:
         qualities = {Link(source, target): quality for source, target, quality in news.quality}
         unchanged = {link: bad for link, bad in self._bad.items() if qualities.get(link) == bad.quality}
         self._bad = {
-            link: unchanged.get(link) or BadLink(quality, seeded(self._seed, "link", *link))
+            link: unchanged.get(link) or ImpairedLink(quality, seeded(self._seed, "link", *link))
             for link, quality in qualities.items()
         }
         return [self._add(port) for port in news.ports]
@@ -131,7 +131,7 @@ class Switch:
     def arrived(self, fd: int) -> None:
         """Read and forward the frames that are pending on a port."""
         source = self._by_fd[fd]
-        for _ in range(FRAMES_AT_ONCE):
+        for _ in range(FRAMES_PER_BATCH):
             try:
                 frame, address = self._sockets[source].recvfrom(65536)
             except (BlockingIOError, OSError):

@@ -25,7 +25,7 @@ def run(argv: Sequence[str], script: str = "") -> str:
     return result.stdout
 
 
-def have(tool: str) -> bool:
+def is_installed(tool: str) -> bool:
     """Return whether a tool is installed."""
     return shutil.which(tool) is not None or any(Path(folder, tool).exists() for folder in ("/usr/sbin", "/sbin"))
 

@@ -13,7 +13,7 @@ import struct
 from pathlib import Path
 
 from holdfast.chaos.hosts.contract import CLIENTS, Capability, HostError, LinkState
-from holdfast.chaos.hosts.helper_process import Helper
+from holdfast.chaos.hosts.helper_process import HelperProcess
 from holdfast.chaos.hosts.namespaces import CLIENTS_ADDRESS, NamespaceHost
 from holdfast.chaos.hosts.switch import Port, message
 from holdfast.chaos.hosts.tools import run
@@ -41,7 +41,7 @@ class VswitchHost(NamespaceHost):
     def __init__(self, folder: Path, *, seed: int, names: bool = False) -> None:
         super().__init__(folder, names=names)
         self._seed = seed
-        self._switch: Helper | None = None
+        self._switch: HelperProcess | None = None
         self._state = LinkState()
 
     def apply(self, state: LinkState) -> None:
@@ -55,17 +55,17 @@ class VswitchHost(NamespaceHost):
             self._switch.close()
 
     def _make_network(self) -> None:
-        self._switch = Helper("holdfast.chaos.hosts.switch", str(self._seed), str(self.capture))
+        self._switch = HelperProcess("holdfast.chaos.hosts.switch", str(self._seed), str(self.capture))
         run(["ip", "-batch", "-"], "link add v0 type veth peer name eth0\n")
         self._before_moving(0)
-        without_offloads("eth0")
+        disable_offloads("eth0")
         run(["ip", "-batch", "-"], f"address add {CLIENTS_ADDRESS}/24 dev eth0\nlink set eth0 up\n")
         self._attach("v0", CLIENTS, _mac(run(["ip", "-o", "link", "show", "eth0"])))
 
     def _before_moving(self, number: int) -> None:
-        without_offloads(f"v{number}")
+        disable_offloads(f"v{number}")
         if number:
-            without_offloads(f"p{number}")
+            disable_offloads(f"p{number}")
 
     def _join(self, number: int, node_id: str) -> None:
         self._attach(f"v{number}", node_id, _mac(run(["ip", "-n", node_id, "-o", "link", "show", "eth0"])))
@@ -80,7 +80,7 @@ class VswitchHost(NamespaceHost):
         self._switch.tell(line)
 
 
-def without_offloads(interface: str) -> None:
+def disable_offloads(interface: str) -> None:
     """Disable an interface's checksum and segmentation offloads. Raises HostError."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         for name, number in OFFLOADS.items():

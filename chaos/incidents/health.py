@@ -13,7 +13,7 @@ from typing import Any
 from holdfast.chaos.history import Entry
 from holdfast.chaos.metrics import scrape
 from holdfast.chaos.nemesis.contract import FaultError
-from holdfast.chaos.workload.recorded_call import ask
+from holdfast.chaos.workload.recorded_call import record_call
 from holdfast.chaos.world import World
 from holdfast.client.results import KvSecret
 
@@ -80,7 +80,7 @@ class HealthChecks:
         consecutive_failures = 0
         while not stop.wait(self.every_s):
             invoke = world.history.invoke("health", "check", key=_CANARY)
-            secret = ask(world.history, invoke, lambda: _canary(world), writes=False, told=lambda _: {})
+            secret = record_call(world.history, invoke, lambda: _canary(world), writes=False, told=lambda _: {})
             consecutive_failures = 0 if secret is not None else consecutive_failures + 1
             if consecutive_failures >= self.failures:
                 self._alarm(world, CLIENTS, _error_of(world, invoke))

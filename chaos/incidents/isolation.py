@@ -20,7 +20,7 @@ from holdfast.chaos.checkers.final_state import EverythingAudited, Recovers, Rep
 from holdfast.chaos.history import Entry
 from holdfast.chaos.incident_timeline import Finder, Moment, step
 from holdfast.chaos.incidents.health import MONITORING
-from holdfast.chaos.incidents.operator_steps import PEOPLE, RUNBOOK_STEPS, person
+from holdfast.chaos.incidents.operator_steps import PEOPLE, RUNBOOK_STEPS, operator_step
 from holdfast.chaos.nemesis.contract import Fault, FaultError
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.world import AUDIT_FILES, World
@@ -65,7 +65,7 @@ def writes_rule(who: str, does: str, path: str, *, enforced: bool) -> Fault:
         holdfast(world, "network-rule", "write", RULE, f"-path={path}", *nodes_only(world), *flags)
         return {"said": "enforced" if enforced else "staged"}
 
-    return person(who, does, write, needs=["netns"])
+    return operator_step(who, does, write, needs=["netns"])
 
 
 def reads_report(who: str) -> Fault:
@@ -82,7 +82,7 @@ def reads_report(who: str) -> Fault:
         networks = ", ".join(f"{network} ({count} requests)" for network, count in sorted(rejected.items()))
         return {"said": f"the rule would reject {networks}"}
 
-    return person(who, "reads what the staged rule would refuse", read, needs=["netns"])
+    return operator_step(who, "reads what the staged rule would refuse", read, needs=["netns"])
 
 
 def promotes(who: str) -> Fault:
@@ -92,7 +92,7 @@ def promotes(who: str) -> Fault:
         holdfast(world, "network-rule", "promote", RULE, "-force")
         return {"said": "enforced, with -force"}
 
-    return person(who, "promotes the rule all the same", promote, needs=["netns"])
+    return operator_step(who, "promotes the rule all the same", promote, needs=["netns"])
 
 
 def removes(who: str, does: str) -> Fault:
@@ -102,7 +102,7 @@ def removes(who: str, does: str) -> Fault:
         holdfast(world, "network-rule", "remove", RULE, "-yes", "-force")
         return {"said": "all clients are allowed"}
 
-    return person(who, does, remove, needs=["netns"])
+    return operator_step(who, does, remove, needs=["netns"])
 
 
 def break_glass() -> Fault:
@@ -118,10 +118,10 @@ def break_glass() -> Fault:
             opened = client.logical.write("sys/network-rules/break-glass", {"reason": REASON, "duration": "10m"}).data
         return {"said": f"open until {(opened or {}).get('until')}"}
 
-    return person("share holders 1, 2 and 3", "make a root token and break the glass", open_access)
+    return operator_step("share holders 1, 2 and 3", "make a root token and break the glass", open_access)
 
 
-def mends_rule(who: str) -> Fault:
+def fixes_rule(who: str) -> Fault:
     """Return a step that allows the applications' network in the rule and then closes break-glass access.
 
     The step runs from the applications' network, while break-glass access is open.
@@ -136,7 +136,7 @@ def mends_rule(who: str) -> Fault:
             client.logical.delete("sys/network-rules/break-glass")
         return {"said": "the applications' network is allowed too; access is closed"}
 
-    return person(who, "mends the rule and closes access", mend)
+    return operator_step(who, "mends the rule and closes access", mend)
 
 
 def alarm(text: str, *, after: Finder) -> Finder:
@@ -154,7 +154,7 @@ def alarm(text: str, *, after: Finder) -> Finder:
     return find
 
 
-def out(entries: Sequence[Entry]) -> list[tuple[int, int]]:
+def outages(entries: Sequence[Entry]) -> list[tuple[int, int]]:
     """Return the applications' outages as (start, end) in ns, from the first failed request to the next success."""
     spans: list[tuple[int, int]] = []
     since: int | None = None
@@ -169,18 +169,18 @@ def out(entries: Sequence[Entry]) -> list[tuple[int, int]]:
     return spans
 
 
-def longest_out_s(entries: Sequence[Entry]) -> float:
+def longest_outage_s(entries: Sequence[Entry]) -> float:
     """Return the duration of the longest application outage, in real seconds."""
-    return round(max((end - begin for begin, end in out(entries)), default=0) / 1e9, 2)
+    return round(max((end - begin for begin, end in outages(entries)), default=0) / 1e9, 2)
 
 
-def out_s(entries: Sequence[Entry]) -> float:
+def total_outage_s(entries: Sequence[Entry]) -> float:
     """Return the total duration of application outages, in real seconds."""
-    return round(sum(end - begin for begin, end in out(entries)) / 1e9, 2)
+    return round(sum(end - begin for begin, end in outages(entries)) / 1e9, 2)
 
 
 @dataclass(frozen=True)
-class WhoBrokeTheGlass:
+class BreakGlassUsers:
     """Reports who opened break-glass access, according to the audit logs."""
 
     name: str = "break_glass_used_by"
@@ -229,7 +229,7 @@ def _host(address: str) -> str:
 
 INVARIANTS: Sequence[Checker] = (EverythingAudited(), ReplicasAgree(), Recovers(within_s=15))
 
-MEASURES: Sequence[Measure] = (RUNBOOK_STEPS, PEOPLE, WhoBrokeTheGlass())
+MEASURES: Sequence[Measure] = (RUNBOOK_STEPS, PEOPLE, BreakGlassUsers())
 
 PROMOTED = promotes("network team")
 CUT_OFF: Finder = step(PROMOTED.name)

@@ -16,7 +16,9 @@ from holdfast.client import errors
 PERSON = "person"
 
 
-def person(who: str, does: str, action: Callable[[World], Mapping[str, Any]], *, needs: Sequence[str] = ()) -> Fault:
+def operator_step(
+    who: str, does: str, action: Callable[[World], Mapping[str, Any]], *, needs: Sequence[str] = ()
+) -> Fault:
     """Return an operator step. The history records who performed it and the action's result (its `said` field)."""
     return do(f"{who} {does}", lambda world: {PERSON: who, **action(world)}, needs=needs)
 
@@ -27,7 +29,7 @@ def mistyped(share: str) -> str:
     return share[:index] + ("A" if share[index] != "A" else "B") + share[index + 1 :]
 
 
-def gives_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool = False) -> Fault:
+def submits_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool = False) -> Fault:
     """Return a step in which share holder number `holder` (starting at 1) submits a share to each node.
 
     wrong: mistype the share and expect it to be rejected.
@@ -41,15 +43,15 @@ def gives_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool = F
         results: list[str] = []
         for node_id in nodes:
             with world.cluster.client(node_id, timeout_s=20.0) as client:
-                results.append(f"{node_id}: {_given(client.sys, share, wrong=wrong, cluster=cluster)}")
+                results.append(f"{node_id}: {_submit_share(client.sys, share, wrong=wrong, cluster=cluster)}")
         return {"inputs": len(nodes), "said": "; ".join(results)}
 
     to = nodes[0] if len(nodes) == 1 else f"{nodes[0]} to {nodes[-1]}"
     does = f"{'mistypes a share' if wrong else 'gives a share'} to {to}{' for all nodes' if cluster else ''}"
-    return person(f"share holder {holder}", does, give)
+    return operator_step(f"share holder {holder}", does, give)
 
 
-def _given(sys: Any, share: str, *, wrong: bool, cluster: bool) -> str:
+def _submit_share(sys: Any, share: str, *, wrong: bool, cluster: bool) -> str:
     try:
         status = sys.unseal_cluster(share).status if cluster else sys.unseal(share)
     except errors.HoldfastError as error:
@@ -61,7 +63,7 @@ def _given(sys: Any, share: str, *, wrong: bool, cluster: bool) -> str:
     return "unsealed" if not status.sealed else f"{status.progress} of {status.threshold}"
 
 
-def begins_anew(who: str, *nodes: str) -> Fault:
+def resets_unseal(who: str, *nodes: str) -> Fault:
     """Return a step that discards the shares submitted so far (`operator unseal -reset`)."""
 
     def reset(world: World) -> Mapping[str, Any]:
@@ -70,10 +72,10 @@ def begins_anew(who: str, *nodes: str) -> Fault:
                 client.sys.unseal(reset=True)
         return {"inputs": 0, "said": "0 shares given"}
 
-    return person(who, f"begins anew at {nodes[0]}", reset)
+    return operator_step(who, f"begins anew at {nodes[0]}", reset)
 
 
-def looks_at_seals(who: str) -> Fault:
+def checks_seal_status(who: str) -> Fault:
     """Return a step that checks the seal status of every node (`holdfast status`)."""
 
     def look(world: World) -> Mapping[str, Any]:
@@ -84,7 +86,7 @@ def looks_at_seals(who: str) -> Fault:
                     sealed.append(node_id)
         return {"said": f"sealed: {', '.join(sealed) or 'no node'}"}
 
-    return person(who, "looks which nodes are sealed", look)
+    return operator_step(who, "looks which nodes are sealed", look)
 
 
 def steps(entries: Sequence[Entry]) -> list[Entry]:
@@ -111,7 +113,7 @@ def between_s(name: str, begin: Finder, end: Finder) -> Figure:
     return Figure(name, of)
 
 
-def unserved(begin: Finder, f: frozenset[str]) -> Figure:
+def failed_requests(begin: Finder, f: frozenset[str]) -> Figure:
     """Return a measure of the operations that failed between `begin` and the first success after the outage."""
 
     def of(entries: Sequence[Entry]) -> int | None:

@@ -10,8 +10,8 @@ from pathlib import Path
 from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.nemesis.clocks import SOURCE, WallClock
 from holdfast.chaos.nemesis.contract import Injection, fault
-from holdfast.chaos.nemesis.preload import compiled, preload
-from holdfast.chaos.nemesis.processes import bring_back
+from holdfast.chaos.nemesis.preload import compile_shim, preload
+from holdfast.chaos.nemesis.processes import restart_nodes
 from holdfast.chaos.nemesis.services import certs_dir, holdfastd
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
@@ -30,7 +30,7 @@ def expiring_certificate(world: World, target: Target, in_s: float) -> Injection
     past = WallClock(world.folder / "clocks" / "issuer")
     past.set(offset_s=in_s - DAY_S)
     environment = dict(os.environ)
-    preload(environment, compiled(SOURCE, world.folder / "tools"), past.variables())
+    preload(environment, compile_shim(SOURCE, world.folder / "tools"), past.variables())
     for node_id in targets:
         holdfastd("certs", "renew", str(certs_dir(world)), node_id, "--days", "1", environment=environment)
         reload(world, node_id)
@@ -38,7 +38,7 @@ def expiring_certificate(world: World, target: Target, in_s: float) -> Injection
     def heal() -> None:
         for node_id in targets:
             renew(world, node_id)
-        bring_back(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
+        restart_nodes(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
 
     return Injection(targets, heal)
 

@@ -21,7 +21,7 @@ from holdfast.client.parent_watch import kill_on_exit
 MACHINE = "laptop"
 """The machine's name in links and in the history."""
 
-ANSWER_S = 60.0
+RESPONSE_TIMEOUT_S = 60.0
 """The timeout for the client's response, in seconds: twice the call timeout."""
 
 _MODULE = "holdfast.chaos.workload.lone_client"
@@ -44,7 +44,7 @@ def suspended_client(world: World, key: str) -> Injection:
     release = [world.links.cut({Link(node_id, MACHINE) for node_id in nodes})]
     write = world.history.invoke(MACHINE, "write", key=key, value="old")
     laptop.tell({"path": key, "data": {"v": "old"}})
-    if not world.until(lambda: _value(world, key) == "old", ANSWER_S):
+    if not world.until(lambda: _value(world, key) == "old", RESPONSE_TIMEOUT_S):
         raise FaultError("the write of the client that was to be suspended did not take effect")
     laptop.process.send_signal(signal.SIGSTOP)
     since_ns = world.clock.now_ns()
@@ -53,7 +53,7 @@ def suspended_client(world: World, key: str) -> Injection:
     def wake() -> None:
         with contextlib.closing(laptop):
             other = world.history.invoke("awake", "write", key=key, value="new")
-            with world.cluster.client(timeout_s=ANSWER_S) as client:
+            with world.cluster.client(timeout_s=RESPONSE_TIMEOUT_S) as client:
                 world.history.complete(other, "ok", version=client.kv.put(key, {"v": "new"}).version)
             for restore in release:
                 restore()
@@ -98,10 +98,10 @@ class _Laptop:
     def answer(self) -> dict[str, Any]:
         """Wait for the next line. Raises FaultError."""
         assert self.process.stdout is not None
-        ready, _, _ = select.select([self.process.stdout], [], [], ANSWER_S)
+        ready, _, _ = select.select([self.process.stdout], [], [], RESPONSE_TIMEOUT_S)
         line = self.process.stdout.readline() if ready else ""
         if not line:
-            raise FaultError(f"the client on the separate machine did not respond within {ANSWER_S:.0f} s")
+            raise FaultError(f"the client on the separate machine did not respond within {RESPONSE_TIMEOUT_S:.0f} s")
         response: dict[str, Any] = json.loads(line)
         return response
 

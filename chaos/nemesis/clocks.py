@@ -12,7 +12,7 @@ from pathlib import Path
 
 from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
-from holdfast.chaos.nemesis.preload import compiled, preload
+from holdfast.chaos.nemesis.preload import compile_shim, preload
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 
@@ -46,7 +46,7 @@ class WallClock:
 
 def prepare_clocks(world: World) -> None:
     """Preload the clock shim into every node. Use this in a scenario's `setup`."""
-    library = compiled(SOURCE, world.folder / "tools")
+    library = compile_shim(SOURCE, world.folder / "tools")
     for node in world.cluster.nodes.values():
         preload(node.environment, library, clock_of(world, node.node_id).variables())
 

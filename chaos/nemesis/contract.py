@@ -64,7 +64,7 @@ def fault(name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], I
         def later(*args: P.args, **kwargs: P.kwargs) -> Fault:
             bound = signature.bind(None, *args, **kwargs)
             bound.apply_defaults()
-            formatted = {key: spoken(value) for key, value in bound.arguments.items()}
+            formatted = {key: format_argument(value) for key, value in bound.arguments.items()}
             return Fault(name.format(**formatted), lambda world: inject(world, *args, **kwargs), frozenset(needs))
 
         return later
@@ -72,7 +72,7 @@ def fault(name: str, *needs: str) -> Callable[[Callable[Concatenate[World, P], I
     return decorate
 
 
-def spoken(value: Any) -> Any:
+def format_argument(value: Any) -> Any:
     """Format a target or another argument for a fault's name."""
     return ", ".join(value) if isinstance(value, list | tuple) else value
 

@@ -11,20 +11,20 @@ from pathlib import Path
 
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.nemesis.membership import step_down
-from holdfast.chaos.nemesis.processes import bring_back
+from holdfast.chaos.nemesis.processes import restart_nodes
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.seeded_random import Random
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
-PLACES = {
+FILE_PATTERNS = {
     "log": ("journal/*.log", "journal/*.sst"),
     "data": ("state/*.sst", "state/*.log"),
     "snapshot": ("state.copy/*", "state.receiving/*", "restore/*", "backup/*"),
 }
 """Glob patterns for each kind of file, relative to the data directory. The first pattern that matches is used."""
 
-_ANSWERS_S = 20.0
+_START_TIMEOUT_S = 20.0
 
 
 @fault("flipped bits in the {where} of {target}")
@@ -48,7 +48,7 @@ def flipped_bits(
     def heal() -> None:
         for node_id in targets:
             if not _starts(world, node_id) and rebuild:
-                rebuilt(world, node_id)
+                rebuild_node(world, node_id)
 
     return Injection(targets, heal, details)
 
@@ -72,7 +72,7 @@ def restore_damaged(world: World) -> Injection:
     raise FaultError("a damaged snapshot was restored")
 
 
-def rebuilt(world: World, node_id: str) -> None:
+def rebuild_node(world: World, node_id: str) -> None:
     """Restart a node with an empty disk and the same id, then transfer leadership.
 
     A leader that received acknowledgements from the old disk does not replicate to the node (cluster/raft/DESIGN.md).
@@ -100,7 +100,7 @@ def flip(files: Sequence[Path], bits: int, rng: Random) -> list[str]:
 
 
 def _files(data_dir: Path, where: str) -> list[Path]:
-    for pattern in PLACES[where]:
+    for pattern in FILE_PATTERNS[where]:
         files = sorted(path for path in data_dir.glob(pattern) if path.is_file() and path.stat().st_size)
         if files:
             return files
@@ -110,7 +110,7 @@ def _files(data_dir: Path, where: str) -> list[Path]:
 def _starts(world: World, node_id: str) -> bool:
     """Return whether the node starts and unseals with its current files."""
     try:
-        bring_back(world, [node_id])
+        restart_nodes(world, [node_id])
     except Exception:  # noqa: BLE001  any error means that the node cannot serve with these files
         return False
-    return world.until(lambda: world.cluster.nodes[node_id].running, _ANSWERS_S)
+    return world.until(lambda: world.cluster.nodes[node_id].running, _START_TIMEOUT_S)

@@ -63,7 +63,7 @@ class DiskShim:
         for log in sorted(self._undo.glob("*.undo")):
             device, _, inode = log.stem.partition("-")
             path = files.get((int(device), int(inode)))
-            if path is not None and (count := _take_back(log, path, keep)):
+            if path is not None and (count := _roll_back(log, path, keep)):
                 lost[str(path.relative_to(self.root))] = count
             log.unlink()
         return lost
@@ -76,7 +76,7 @@ class _Undo:
     size: int
 
 
-def _take_back(log: Path, path: Path, keep: float) -> int:
+def _roll_back(log: Path, path: Path, keep: float) -> int:
     records = _unsynced(log.read_bytes())
     lost = records[round(len(records) * keep) :]
     if not lost:

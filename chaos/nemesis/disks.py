@@ -15,20 +15,20 @@ from pathlib import Path
 from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, fault
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
-from holdfast.chaos.nemesis.preload import compiled, preload
-from holdfast.chaos.nemesis.processes import bring_back
+from holdfast.chaos.nemesis.preload import compile_shim, preload
+from holdfast.chaos.nemesis.processes import restart_nodes
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 
 MIB = 1024 * 1024
 
-FILLING = "filling"
+FILLER_FILE = "filling"
 """The name of the filler file in a data directory."""
 
 
 def prepare_disks(world: World) -> None:
     """Preload the disk shim into every node. Use this in a scenario's `setup`."""
-    library = compiled(SOURCE, world.folder / "tools")
+    library = compile_shim(SOURCE, world.folder / "tools")
     for node in world.cluster.nodes.values():
         preload(node.environment, library, disk_of(world, node.node_id).variables())
 
@@ -78,7 +78,7 @@ def _bad_disk(world: World, target: Target, what: str, settings: Mapping[str, in
     def heal() -> None:
         for disk in disks:
             disk.set(**dict.fromkeys(settings, 0))
-        bring_back(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
+        restart_nodes(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
 
     return Injection(targets, heal, dict(settings))
 
@@ -97,7 +97,7 @@ def power_loss(world: World, target: Target, *, torn: bool = False) -> Injection
     for node_id, disk in disks.items():
         keep = rng.random() if torn else 0.0
         lost[node_id] = sum(disk.lose_unsynced(keep=keep).values())
-    return Injection(targets, lambda: bring_back(world, targets), {"writes_lost": lost})
+    return Injection(targets, lambda: restart_nodes(world, targets), {"writes_lost": lost})
 
 
 @fault("disk full but for {left_mib} MiB on {target}", Capability.MOUNTS)
@@ -107,7 +107,7 @@ def full_disk(world: World, target: Target, *, left_mib: int = 0) -> Injection:
     Healing removes the filler file, and restarts and unseals nodes that exited.
     """
     targets = resolve(world, target)
-    fillings = [world.cluster.nodes[node_id].data_dir / FILLING for node_id in targets]
+    fillings = [world.cluster.nodes[node_id].data_dir / FILLER_FILE for node_id in targets]
     for filling in fillings:
         if not filling.parent.is_mount():
             raise FaultError(f"{filling.parent} is not a separate file system: the setup lacks size_limited_disks")
@@ -116,7 +116,7 @@ def full_disk(world: World, target: Target, *, left_mib: int = 0) -> Injection:
     def heal() -> None:
         for filling in fillings:
             filling.unlink(missing_ok=True)
-        bring_back(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
+        restart_nodes(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
 
     return Injection(targets, heal, {"bytes": filled})
 
@@ -129,10 +129,10 @@ def _fill(filling: Path, left: int) -> int:
     than written, so that the nodes' own writes do not queue behind it.
     """
     with filling.open("wb", buffering=0) as file:
-        if (free := _room(filling.parent) - left) > MIB:
+        if (free := _free_bytes(filling.parent) - left) > MIB:
             os.posix_fallocate(file.fileno(), 0, free - MIB)  # leave space for file system metadata
             file.seek(0, os.SEEK_END)
-        while left and (free := _room(filling.parent)) > left:
+        while left and (free := _free_bytes(filling.parent)) > left:
             file.write(bytes(min(MIB, free - left)))
         chunk = b"" if left else bytes(MIB)
         while chunk:
@@ -145,7 +145,7 @@ def _fill(filling: Path, left: int) -> int:
         return file.tell()
 
 
-def _room(folder: Path) -> int:
+def _free_bytes(folder: Path) -> int:
     stats = os.statvfs(folder)
     return stats.f_bavail * stats.f_frsize
 

@@ -35,7 +35,7 @@ def lying_names(world: World, target: Target, how: str = "nowhere") -> Injection
     return Injection(targets, heal)
 
 
-def lie(hosts: str, how: str) -> str:
+def falsify_hosts(hosts: str, how: str) -> str:
     """Return the hosts file with every entry except localhost falsified."""
     lines = [line.split() for line in hosts.splitlines() if line.strip()]
     unchanged = [line for line in lines if "localhost" in line]
@@ -79,7 +79,7 @@ def _lie_in(seen: Path, how: str) -> Callable[[], None]:
         file.write(text)
         file.flush()
 
-    write(lie(original, how))
+    write(falsify_hosts(original, how))
 
     def undo() -> None:
         write(original)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
-from holdfast.chaos.nemesis.processes import bring_back, caught_up
+from holdfast.chaos.nemesis.processes import caught_up, restart_nodes
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 from holdfast.client import Client, errors
@@ -42,14 +42,14 @@ def replace_member(world: World, target: Target) -> Injection:
     """
     (old,) = resolve(world, target)
     world.cluster.kill(old)
-    _until_done(world, lambda client: client.raft.remove_peer(old), f"{old} was not removed")
+    _retry_change(world, lambda client: client.raft.remove_peer(old), f"{old} was not removed")
     world.cluster.wipe(old)
     new = _next_id(list(world.cluster.nodes))
     world.cluster.add(new)
     world.cluster.forget(old)
     node = world.cluster.nodes[new]
     cluster_address = node.cluster_address
-    _until_done(
+    _retry_change(
         world,
         lambda client: client.raft.join(new, cluster_address=cluster_address, api_address=node.api_address),
         f"{new} was not joined",
@@ -86,7 +86,7 @@ def leave_behind(world: World, target: Target = "follower") -> Injection:
                 except errors.HoldfastError:
                     break
                 written += 1
-    return Injection(targets, lambda: bring_back(world, targets), {"writes": written})
+    return Injection(targets, lambda: restart_nodes(world, targets), {"writes": written})
 
 
 @fault("take a disk image of {target}")
@@ -97,7 +97,7 @@ def take_image(world: World, target: Target) -> Injection:
         world.cluster.stop(node_id)
         shutil.rmtree(_image(world, node_id), ignore_errors=True)
         shutil.copytree(world.cluster.nodes[node_id].data_dir, _image(world, node_id))
-        bring_back(world, [node_id])
+        restart_nodes(world, [node_id])
     return Injection(targets)
 
 
@@ -118,7 +118,7 @@ def restore_image(world: World, target: Target) -> Injection:
         shutil.copytree(image, world.cluster.nodes[node_id].data_dir, dirs_exist_ok=True)
 
     def heal() -> None:
-        bring_back(world, targets)
+        restart_nodes(world, targets)
         world.until(lambda: bool(step_down().inject(world).details["successor"]), CHANGE_S)
 
     return Injection(targets, heal)
@@ -133,7 +133,7 @@ def clone(world: World, target: Target) -> Injection:
     (node_id,) = resolve(world, target)
     world.cluster.stop(node_id)
     copy_id = world.cluster.clone(node_id)
-    bring_back(world, [node_id, copy_id])
+    restart_nodes(world, [node_id, copy_id])
 
     def heal() -> None:
         world.cluster.kill(copy_id)
@@ -160,7 +160,7 @@ def _peer(world: World, node_id: str) -> Peer | None:
         return None
 
 
-def _until_done(world: World, change: Callable[[Client], object], failure: str) -> None:
+def _retry_change(world: World, change: Callable[[Client], object], failure: str) -> None:
     last = ""
 
     def attempt() -> bool:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import threading
 
-from holdfast.chaos.hosts.contract import Capability, Link, Quality
+from holdfast.chaos.hosts.contract import Capability, Link, LinkImpairment
 from holdfast.chaos.nemesis import partitions
-from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, fault, spoken
+from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, fault, format_argument
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 
@@ -15,21 +15,21 @@ from holdfast.chaos.world import World
 def isolate(world: World, target: Target) -> Injection:
     """Cut each target off from all other nodes. Clients can still reach it."""
     nodes = resolve(world, target)
-    return _cut(world, nodes, partitions.isolated(nodes, _everyone(world)))
+    return _cut(world, nodes, partitions.isolated(nodes, _all_nodes(world)))
 
 
 @fault("deafen {target}", Capability.DROP_ONEWAY)
 def deafen(world: World, target: Target) -> Injection:
     """Create an asymmetric partition: the targets can send to other nodes but cannot receive from them."""
     nodes = resolve(world, target)
-    return _cut(world, nodes, partitions.deaf(nodes, _everyone(world)))
+    return _cut(world, nodes, partitions.deaf(nodes, _all_nodes(world)))
 
 
 @fault("silence {target}", Capability.DROP_ONEWAY)
 def silence(world: World, target: Target) -> Injection:
     """Create an asymmetric partition: the targets can receive from other nodes but cannot send to them."""
     nodes = resolve(world, target)
-    return _cut(world, nodes, partitions.mute(nodes, _everyone(world)))
+    return _cut(world, nodes, partitions.mute(nodes, _all_nodes(world)))
 
 
 @fault("part {target} from the rest", Capability.DROP)
@@ -51,7 +51,7 @@ def part_leader_with_minority(world: World) -> Injection:
 def bridge(world: World) -> Injection:
     """Partition the cluster into two halves, with one follower that reaches both."""
     [middle] = resolve(world, "follower")
-    others = [node for node in _everyone(world) if node != middle]
+    others = [node for node in _all_nodes(world) if node != middle]
     half = len(others) // 2
     return _cut(world, [middle], partitions.bridge(middle, others[:half], others[half:]))
 
@@ -59,7 +59,7 @@ def bridge(world: World) -> Injection:
 @fault("ring", Capability.DROP)
 def ring(world: World) -> Injection:
     """Partition the cluster so that each node reaches only its two neighbours."""
-    nodes = _everyone(world)
+    nodes = _all_nodes(world)
     world.rng("ring", str(next(world.draws))).shuffle(nodes)
     return _cut(world, nodes, partitions.ring(nodes))
 
@@ -69,7 +69,7 @@ def degrade(target: Target, *, outgoing_only: bool = False, **quality: float) ->
 
     Example: `degrade("leader", delay_ms=200, jitter_ms=50, loss=0.02)`.
     """
-    impairment = Quality(**quality)
+    impairment = LinkImpairment(**quality)
 
     def inject(world: World) -> Injection:
         nodes = resolve(world, target)
@@ -80,14 +80,14 @@ def degrade(target: Target, *, outgoing_only: bool = False, **quality: float) ->
     packets = impairment.loss or impairment.duplicate or impairment.reorder or impairment.corrupt
     description = ", ".join(f"{key} {value:g}" for key, value in quality.items())
     needs = frozenset({Capability.PACKETS if packets else Capability.DELAY})
-    return Fault(f"degrade {spoken(target)} ({description})", inject, needs)
+    return Fault(f"degrade {format_argument(target)} ({description})", inject, needs)
 
 
 @fault("flapping links of {target}", Capability.DROP)
 def flapping(world: World, target: Target, *, down_s: float = 0.5, up_s: float = 1.0) -> Injection:
     """Repeatedly cut and restore the targets' links to other nodes until healed. Times are in scenario seconds."""
     nodes = resolve(world, target)
-    links = partitions.isolated(nodes, _everyone(world))
+    links = partitions.isolated(nodes, _all_nodes(world))
     stop = threading.Event()
 
     def flap() -> None:
@@ -107,12 +107,12 @@ def flapping(world: World, target: Target, *, down_s: float = 0.5, up_s: float =
     return Injection(nodes, heal, _details(links))
 
 
-def _everyone(world: World) -> list[str]:
+def _all_nodes(world: World) -> list[str]:
     return sorted(world.cluster.nodes)
 
 
 def _part(world: World, side: list[str]) -> Injection:
-    return _cut(world, side, partitions.between(side, [node for node in _everyone(world) if node not in side]))
+    return _cut(world, side, partitions.between(side, [node for node in _all_nodes(world) if node not in side]))
 
 
 def _cut(world: World, nodes: list[str], links: frozenset[Link]) -> Injection:

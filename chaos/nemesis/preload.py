@@ -9,7 +9,7 @@ from pathlib import Path
 from holdfast.chaos.nemesis.contract import FaultError
 
 
-def compiled(source: Path, folder: Path) -> Path:
+def compile_shim(source: Path, folder: Path) -> Path:
     """Compile a source file into a shared library in `folder`, unless it exists, and return its path.
 
     Raises FaultError.

@@ -9,11 +9,11 @@ from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
-STEADY_S = 60.0
+CATCH_UP_TIMEOUT_S = 60.0
 """How long a rolling restart waits for a restarted node to catch up, in seconds."""
 
 
-def bring_back(world: World, targets: Sequence[str], *, unseal: bool = True) -> None:
+def restart_nodes(world: World, targets: Sequence[str], *, unseal: bool = True) -> None:
     """Start the stopped targets, then unseal them. All are started first, because quorum may depend on them."""
     for node_id in targets:
         if not world.cluster.nodes[node_id].running:
@@ -29,7 +29,7 @@ def kill(world: World, target: Target, *, unseal: bool = True) -> Injection:
     """Send SIGKILL to all targets simultaneously. Healing restarts them and, with `unseal`, unseals them."""
     targets = resolve(world, target)
     world.cluster.kill(*targets)
-    return Injection(targets, lambda: bring_back(world, targets, unseal=unseal))
+    return Injection(targets, lambda: restart_nodes(world, targets, unseal=unseal))
 
 
 @fault("lose {target}")
@@ -81,13 +81,15 @@ def restart_each(
             break
         world.cluster.stop(node_id)
         while_down(node_id)
-        bring_back(world, [node_id])
-        if not world.until(lambda node_id=node_id: caught_up(world, node_id), STEADY_S):  # type: ignore[misc]
+        restart_nodes(world, [node_id])
+        if not world.until(lambda node_id=node_id: caught_up(world, node_id), CATCH_UP_TIMEOUT_S):  # type: ignore[misc]
             if world.stopping.is_set():
                 break
-            raise FaultError(f"{node_id} did not catch up within {STEADY_S:.0f} s of its restart: see its log")
+            raise FaultError(
+                f"{node_id} did not catch up within {CATCH_UP_TIMEOUT_S:.0f} s of its restart: see its log"
+            )
         when_back()
-    return Injection(targets, lambda: bring_back(world, targets))
+    return Injection(targets, lambda: restart_nodes(world, targets))
 
 
 def caught_up(world: World, node_id: str) -> bool:

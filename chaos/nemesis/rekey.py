@@ -28,7 +28,7 @@ def rekey(world: World) -> Injection:
         attempts += 1
         try:
             with world.cluster.client(timeout_s=10.0) as client:
-                world.cluster.shares = rekeyed(client, world.cluster.shares)
+                world.cluster.shares = run_rekey(client, world.cluster.shares)
         except errors.HoldfastError as error:
             last = error.reason
             return False
@@ -49,7 +49,7 @@ def rotate(world: World) -> Injection:
         raise FaultError(f"key rotation failed: {error.reason}") from error
 
 
-def rekeyed(client: Client, shares: Sequence[str]) -> Sequence[str]:
+def run_rekey(client: Client, shares: Sequence[str]) -> Sequence[str]:
     """Rekey using the current `shares` and return the new shares. Raises HoldfastError.
 
     If a response is lost, the share set id shows which set is active.
@@ -68,12 +68,12 @@ def rekeyed(client: Client, shares: Sequence[str]) -> Sequence[str]:
             if complete:
                 break
     except errors.HoldfastError:
-        if _answered(lambda: client.keys.rekey_status().set_id) != new_shares.set_id:
+        if _result_or_empty(lambda: client.keys.rekey_status().set_id) != new_shares.set_id:
             raise
     return new_shares.shares
 
 
-def _answered(ask: Callable[[], str]) -> str:
+def _result_or_empty(ask: Callable[[], str]) -> str:
     try:
         return ask()
     except errors.HoldfastError:

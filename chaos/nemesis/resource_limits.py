@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, fault
-from holdfast.chaos.nemesis.processes import bring_back
+from holdfast.chaos.nemesis.processes import restart_nodes
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
 
@@ -45,7 +45,7 @@ def _limited(world: World, target: Target, what: str, room: int) -> Injection:
         for node_id, lift in zip(targets, undo, strict=True):
             if world.cluster.nodes[node_id].running:
                 lift()
-        bring_back(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
+        restart_nodes(world, [node_id for node_id in targets if not world.cluster.nodes[node_id].running])
 
     return Injection(targets, heal, {"limits": limits})
 

@@ -26,7 +26,7 @@ from typing import Any, Literal
 import yaml
 
 from holdfast.chaos.hosts.contract import Capability
-from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, spoken
+from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, format_argument
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import AUDIT_FILES, World
 from holdfast.client.local_node import daemon_command, free_ports
@@ -98,7 +98,7 @@ class Service:
         """Return a fault that makes requests hang. Targeting specific nodes requires a separate address per node."""
         if target == "all":
             return self._bad("hanging", "hangs")
-        return self._bad("hanging", f"hangs for {spoken(target)}", target, Capability.NETNS)
+        return self._bad("hanging", f"hangs for {format_argument(target)}", target, Capability.NETNS)
 
     def failing(self) -> Fault:
         """Return a fault that makes requests fail with 503."""

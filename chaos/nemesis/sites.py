@@ -18,7 +18,7 @@ def elsewhere(suffered: Fault) -> Fault:
     """Apply a fault to the second cluster: `elsewhere(kill("leader"))`."""
 
     def inject(world: World) -> Injection:
-        return suffered.inject(replace(world, cluster=other(world)))
+        return suffered.inject(replace(world, cluster=second_cluster(world)))
 
     return Fault(f"elsewhere: {suffered.name}", inject, suffered.needs)
 
@@ -26,20 +26,20 @@ def elsewhere(suffered: Fault) -> Fault:
 @fault("part the sites", Capability.DROP)
 def part_sites(world: World) -> Injection:
     """Partition the two clusters from each other. Clients still reach both."""
-    pairs = [(here, there) for here in world.cluster.nodes for there in other(world).nodes]
+    pairs = [(here, there) for here in world.cluster.nodes for there in second_cluster(world).nodes]
     links = {link for here, there in pairs for link in (Link(here, there), Link(there, here))}
-    return Injection(sorted(other(world).nodes), world.links.cut(links))
+    return Injection(sorted(second_cluster(world).nodes), world.links.cut(links))
 
 
-def promote_the_other(world: World) -> Mapping[str, Any]:
+def promote_second_cluster(world: World) -> Mapping[str, Any]:
     """Promote the second cluster to primary, using its unseal key shares."""
-    secondary = other(world)
+    secondary = second_cluster(world)
     with secondary.client(timeout_s=PROMOTION_S) as client:
         promote(client, secondary.shares)
     return {}
 
 
-def other(world: World) -> Cluster:
+def second_cluster(world: World) -> Cluster:
     """Return the second cluster. Raises FaultError if the run has none."""
     if world.elsewhere is None:
         raise FaultError("this fault needs a second cluster; add the CopiedWrites workload, which creates one")

@@ -23,13 +23,13 @@ from holdfast.chaos.incidents.isolation import (
     BreakGlassAudited,
     alarm,
     break_glass,
-    longest_out_s,
-    mends_rule,
-    out_s,
+    fixes_rule,
+    longest_outage_s,
     reads_report,
+    total_outage_s,
     writes_rule,
 )
-from holdfast.chaos.incidents.operator_steps import between_s, person, unserved
+from holdfast.chaos.incidents.operator_steps import between_s, failed_requests, operator_step
 from holdfast.chaos.nemesis.certificates import expiring_certificate, renew
 from holdfast.chaos.nemesis.dns import lying_names_to_clients
 from holdfast.chaos.scenario import Scenario, at, do
@@ -48,9 +48,9 @@ STAGED = writes_rule("network team", "stages the update", "", enforced=False)
 REPORT = reads_report("network team")
 NAMES = lying_names_to_clients("nowhere")
 GLASS = break_glass()
-MENDED = mends_rule("on-call engineer")
+MENDED = fixes_rule("on-call engineer")
 CERTIFICATE = expiring_certificate(["node-2"], in_s=900 / TIME_SCALE)
-RENEWED = person("on-call engineer", "renews the certificate", _renewed)
+RENEWED = operator_step("on-call engineer", "renews the certificate", _renewed)
 
 CUT = first_refused(PROMOTED.name, "the first request of an application fails ({error})", REQUESTS)
 SERVED = first_served(step(GLASS.name), "applications are served again", REQUESTS)
@@ -82,9 +82,9 @@ SCENARIOS = [
             between_s("detect_s", CUT, alarm("", after=CUT_OFF)),
             between_s("restore_s", CUT, SERVED),
             between_s("detect_names_s", step(NAMES.name), alarm("", after=step(NAMES.name))),
-            Figure("applications_out_s", out_s),
-            Figure("applications_out_longest_s", longest_out_s),
-            unserved(step(PROMOTED.name), REQUESTS),
+            Figure("applications_out_s", total_outage_s),
+            Figure("applications_out_longest_s", longest_outage_s),
+            failed_requests(step(PROMOTED.name), REQUESTS),
             *MEASURES,
         ],
         incident=Incident(

@@ -13,12 +13,12 @@ from holdfast.chaos.incidents.isolation import (
     MINUTE_S,
     REQUESTS,
     RULE,
-    longest_out_s,
-    out_s,
+    longest_outage_s,
     removes,
+    total_outage_s,
     writes_rule,
 )
-from holdfast.chaos.incidents.operator_steps import between_s, person, unserved
+from holdfast.chaos.incidents.operator_steps import between_s, failed_requests, operator_step
 from holdfast.chaos.nemesis.certificates import expiring_certificate
 from holdfast.chaos.nemesis.dns import lying_names_to_clients
 from holdfast.chaos.scenario import Scenario, at
@@ -31,7 +31,9 @@ FIRST_REMOVED = removes("network team", "moves the rule")
 REACHES = writes_rule("network team", "has the update reach everything", "", enforced=True)
 NAMES = lying_names_to_clients("nowhere")
 CERTIFICATE = expiring_certificate(["node-2"], in_s=15 * MINUTE_S / TIME_SCALE)
-NOTICED = person("customers", "report that services degrade", lambda _world: {"said": "no alarm was raised earlier"})
+NOTICED = operator_step(
+    "customers", "report that services degrade", lambda _world: {"said": "no alarm was raised earlier"}
+)
 EMERGENCY = removes("on-call engineer", "opens access for everybody")
 FIXED = writes_rule("network team", "stages the rule anew", "", enforced=False)
 
@@ -64,9 +66,9 @@ SCENARIOS = [
         measures=[
             DETECT,
             RESTORE,
-            Figure("applications_out_s", out_s),
-            Figure("applications_out_longest_s", longest_out_s),
-            unserved(step(REACHES.name), REQUESTS),
+            Figure("applications_out_s", total_outage_s),
+            Figure("applications_out_longest_s", longest_outage_s),
+            failed_requests(step(REACHES.name), REQUESTS),
             *MEASURES,
         ],
         incident=Incident(

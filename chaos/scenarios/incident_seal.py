@@ -30,11 +30,11 @@ from holdfast.chaos.incidents.operator_steps import (
     PEOPLE,
     RUNBOOK_STEPS,
     SHARE_INPUTS,
-    begins_anew,
     between_s,
-    gives_share,
-    looks_at_seals,
-    unserved,
+    checks_seal_status,
+    failed_requests,
+    resets_unseal,
+    submits_share,
 )
 from holdfast.chaos.nemesis.network import isolate
 from holdfast.chaos.nemesis.processes import pause
@@ -108,7 +108,7 @@ INVARIANTS: Sequence[Checker] = (
 MEASURES: Sequence[Measure] = (
     between_s("seal_after_partition_s", step(ALONE.name), sealed(1, "")),
     between_s("serve_after_network_s", NETWORK_BACK, SERVED),
-    unserved(step(ALONE.name), WRITES),
+    failed_requests(step(ALONE.name), WRITES),
     RUNBOOK_STEPS,
     SHARE_INPUTS,
     PEOPLE,
@@ -150,11 +150,11 @@ def _after_maintenance(
 
 
 PROVIDER = UnsealProvider()
-LOOKS = looks_at_seals("on-call engineer")
-FIRST, MISTYPED = gives_share(1, "node-1"), gives_share(2, "node-1", wrong=True)
+LOOKS = checks_seal_status("on-call engineer")
+FIRST, MISTYPED = submits_share(1, "node-1"), submits_share(2, "node-1", wrong=True)
 FIRST_FOR_ALL, MISTYPED_FOR_ALL = (
-    gives_share(1, "node-1", cluster=True),
-    gives_share(2, "node-1", wrong=True, cluster=True),
+    submits_share(1, "node-1", cluster=True),
+    submits_share(2, "node-1", wrong=True, cluster=True),
 )
 
 SCENARIOS = [
@@ -166,11 +166,11 @@ SCENARIOS = [
         at(25 * MINUTE_S, LOOKS),
         at(26 * MINUTE_S, FIRST),
         at(60 * MINUTE_S, MISTYPED),
-        at(100 * MINUTE_S, gives_share(3, "node-1")),
-        at(101 * MINUTE_S, begins_anew("on-call engineer", "node-1")),
-        at(102 * MINUTE_S, gives_share(1, *NODES)),
-        at(103 * MINUTE_S, gives_share(2, *NODES)),
-        at(104 * MINUTE_S, gives_share(3, *NODES)),
+        at(100 * MINUTE_S, submits_share(3, "node-1")),
+        at(101 * MINUTE_S, resets_unseal("on-call engineer", "node-1")),
+        at(102 * MINUTE_S, submits_share(1, *NODES)),
+        at(103 * MINUTE_S, submits_share(2, *NODES)),
+        at(104 * MINUTE_S, submits_share(3, *NODES)),
         on_return="manual",
         attempt=step(FIRST.name),
         emergency=step(MISTYPED.name),
@@ -184,8 +184,8 @@ SCENARIOS = [
         at(25 * MINUTE_S, LOOKS),
         at(26 * MINUTE_S, FIRST),
         at(28 * MINUTE_S, MISTYPED),
-        at(29 * MINUTE_S, gives_share(2, "node-1")),
-        at(34 * MINUTE_S, gives_share(3, "node-1")),
+        at(29 * MINUTE_S, submits_share(2, "node-1")),
+        at(34 * MINUTE_S, submits_share(3, "node-1")),
         on_return="peers",
         attempt=step(FIRST.name),
         emergency=step(MISTYPED.name),
@@ -205,8 +205,8 @@ SCENARIOS = [
         at(25 * MINUTE_S, LOOKS),
         at(26 * MINUTE_S, FIRST_FOR_ALL),
         at(28 * MINUTE_S, MISTYPED_FOR_ALL),
-        at(29 * MINUTE_S, gives_share(2, "node-1", cluster=True)),
-        at(34 * MINUTE_S, gives_share(3, "node-1", cluster=True)),
+        at(29 * MINUTE_S, submits_share(2, "node-1", cluster=True)),
+        at(34 * MINUTE_S, submits_share(3, "node-1", cluster=True)),
         provider=PROVIDER,
         on_return="auto",
         attempt=step(FIRST_FOR_ALL.name),

@@ -88,7 +88,7 @@ def all_run_s(entries: Sequence[Entry]) -> float | None:
     return round((at_ns - began.time_ns) / 1e9, 2)
 
 
-def felt(entries: Sequence[Entry]) -> str:
+def service_errors(entries: Sequence[Entry]) -> str:
     """Return the errors that services saw after their clients' own retries, with counts."""
     counts: Counter[str] = Counter()
     for entry in starts(entries):
@@ -109,7 +109,7 @@ def bystanders_refused(entries: Sequence[Entry]) -> str:
 
 
 @dataclass(frozen=True)
-class Refusals:
+class RateLimitRejections:
     """Reports how many requests the nodes' rate limits rejected."""
 
     name: str = "refused_by_rate_limit"
@@ -151,8 +151,8 @@ def invariants(*, at_once: bool) -> Sequence[Checker]:
 MEASURES: Sequence[Measure] = (
     Figure("services_failed_to_start", failed_to_start),
     Figure("all_services_run_s", all_run_s),
-    Refusals(),
-    Figure("refusals_felt_by_services", felt),
+    RateLimitRejections(),
+    Figure("refusals_felt_by_services", service_errors),
     Figure("bystanders_refused", bystanders_refused),
     Figure("bystanders_p50_ms", _of_bystanders(latency_ms(0.50))),
     Figure("bystanders_p99_ms", _of_bystanders(latency_ms(0.99))),

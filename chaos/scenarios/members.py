@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from holdfast.chaos.checkers.availability import ServesThrough
-from holdfast.chaos.checkers.copies import CopiedIsKept
 from holdfast.chaos.checkers.final_state import NothingReadable, NoUnexpectedEnd
+from holdfast.chaos.checkers.replication import CopiedIsKept
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.membership import clone, leave_behind, replace_member, restore_image, step_down, take_image
 from holdfast.chaos.nemesis.processes import kill
-from holdfast.chaos.nemesis.sites import elsewhere, part_sites, promote_the_other
+from holdfast.chaos.nemesis.sites import elsewhere, part_sites, promote_second_cluster
 from holdfast.chaos.scenario import Scenario, at, do
-from holdfast.chaos.workload.copied_writes import CopiedWrites
 from holdfast.chaos.workload.registers import Registers
+from holdfast.chaos.workload.replicated_writes import ReplicatedWrites
 
 TWICE = clone("follower")
 
@@ -57,14 +57,14 @@ SCENARIOS = [
     Scenario(
         name="lost-site",
         summary="Two clusters lose their leaders and their link; the primary fails and the secondary is promoted.",
-        workload=[CopiedWrites()],
+        workload=[ReplicatedWrites()],
         timeline=[
             at(2, kill("leader"), until=6),
             at(8, elsewhere(kill("leader")), until=12),
             at(14, part_sites(), until=18),
             at(21, part_sites(), until=30),  # so that the last writes are not replicated
             at(22, kill("all"), until=28),
-            at(24, do("the other cluster is promoted", promote_the_other)),
+            at(24, do("the other cluster is promoted", promote_second_cluster)),
         ],
         duration_s=32,
         invariants=[CopiedIsKept(), NothingReadable(), NoUnexpectedEnd()],

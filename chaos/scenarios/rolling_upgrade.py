@@ -11,7 +11,7 @@ from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.nemesis.membership import step_down
 from holdfast.chaos.nemesis.processes import restart_each
-from holdfast.chaos.previous_version import described
+from holdfast.chaos.previous_version import describe_installation
 from holdfast.chaos.scenario import Scenario, at
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.registers import Registers
@@ -22,13 +22,13 @@ from holdfast.client.local_node import daemon_command
 # An in-place upgrade: nodes start on the older installation and are restarted one by one on the current one.
 
 
-def begin_on_the_former(world: World) -> None:
+def start_on_previous_version(world: World) -> None:
     """Start every node on the older installation, as a `setup` function. Raises FaultError if none is set."""
     if world.former is None:
         raise FaultError("no older installation was named")
     for node in world.cluster.nodes.values():
         node.daemon = [str(world.former), *daemon_command()[1:]]
-    world.history.note("runner", "former", value=described(world.former))
+    world.history.note("runner", "former", value=describe_installation(world.former))
 
 
 @fault("rolling upgrade")
@@ -51,7 +51,7 @@ SCENARIOS = [
         workload=[Registers(clients=4), Tokens(), Audited()],
         timeline=[at(3, rolling_upgrade()), at(26, step_down())],
         duration_s=30,
-        setup=[begin_on_the_former],
+        setup=[start_on_previous_version],
         upgrades=True,
         invariants=safe(RevokedStaysRevoked(), EverythingAudited()),
     )

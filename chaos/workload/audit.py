@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from holdfast.chaos.workload.recorded_call import ask, in_threads, some_node
+from holdfast.chaos.workload.recorded_call import in_threads, random_node, record_call
 from holdfast.chaos.world import AUDIT_FILES, World
 
 FOLDER = "audit"
@@ -46,10 +46,10 @@ class Audited:
         count = 0
         while not stop.wait(rng.uniform(0.5, 1.5) / self.rate):
             count += 1
-            node_id, name = some_node(world, rng), f"{self.prefix}/{number}/{count}"
+            node_id, name = random_node(world, rng), f"{self.prefix}/{number}/{count}"
             invoke = world.history.invoke(process, "audited", node=node_id, key=f"secret/data/{name}")
             with world.cluster.client(node_id, timeout_s=self.timeout_s, max_retries=0) as client:
-                ask(
+                record_call(
                     world.history,
                     invoke,
                     lambda client=client, name=name: client.kv.put(name, {"n": name}),  # type: ignore[misc]

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from holdfast.chaos.history import FINAL
 from holdfast.chaos.seeded_random import Random
-from holdfast.chaos.workload.recorded_call import ask, some_node
+from holdfast.chaos.workload.recorded_call import random_node, record_call
 from holdfast.chaos.world import World
 from holdfast.client import Client, errors
 
@@ -24,7 +24,7 @@ PLUGIN = {"plugins": ["holdfast.core.plugin.conformance.leasing:LeaseEngine"]}
 MOUNT = "leasing"
 ROLE = "short"
 
-Act = Callable[[Client, str], object]
+LeaseAction = Callable[[Client, str], object]
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ class _Run:
         self._settings = settings
         self._world = world
         self._rng: Random = world.rng("workload", settings.name)
-        self._due: list[tuple[float, int, Act]] = []
+        self._due: list[tuple[float, int, LeaseAction]] = []
         self._order = itertools.count()
         self._count = itertools.count(1)
 
@@ -90,25 +90,25 @@ class _Run:
         next_s = elapsed()
         while not stop.wait(0.01):
             now_s = elapsed()
-            actions: list[Act] = []
+            actions: list[LeaseAction] = []
             if now_s >= next_s:
                 next_s = now_s + self._rng.uniform(0.5, 1.5) / self._settings.rate
                 actions.append(self._give)
             while self._due and self._due[0][0] <= now_s:
                 actions.append(heapq.heappop(self._due)[2])
             for action in actions:
-                node_id = some_node(self._world, self._rng)
+                node_id = random_node(self._world, self._rng)
                 with self._world.cluster.client(node_id, timeout_s=self._settings.timeout_s, max_retries=0) as client:
                     action(client, node_id)
 
-    def _at(self, in_s: float, act: Act) -> None:
+    def _at(self, in_s: float, act: LeaseAction) -> None:
         heapq.heappush(self._due, (self._world.history.elapsed_s() + in_s, next(self._order), act))
 
     def _give(self, client: Client, node_id: str) -> None:
         history, ttl_s = self._world.history, self._settings.ttl_s
         label = f"lease-{next(self._count)}"
         invoke = history.invoke(self._settings.name, "lease", node=node_id, key=label)
-        response = ask(
+        response = record_call(
             history,
             invoke,
             lambda: client.logical.read(f"{MOUNT}/creds/{ROLE}"),
@@ -139,7 +139,7 @@ class _Run:
     def _renew(self, client: Client, node_id: str, label: str, lease_id: str) -> None:
         history, ttl_s = self._world.history, self._settings.ttl_s
         invoke = history.invoke(self._settings.name, "renew", node=node_id, key=label)
-        ask(
+        record_call(
             history,
             invoke,
             lambda: client.logical.write("sys/leases/renew", {"lease_id": lease_id, "increment": ttl_s}),
@@ -150,7 +150,9 @@ class _Run:
     def _end(self, client: Client, node_id: str, label: str, lease_id: str) -> None:
         history = self._world.history
         invoke = history.invoke(self._settings.name, "end", node=node_id, key=label)
-        ask(history, invoke, lambda: client.logical.write("sys/leases/revoke", {"lease_id": lease_id}), writes=True)
+        record_call(
+            history, invoke, lambda: client.logical.write("sys/leases/revoke", {"lease_id": lease_id}), writes=True
+        )
 
 
 def _probe(world: World, process: str, client: Client, node_id: str, label: str, number: str) -> bool | None:
@@ -164,4 +166,4 @@ def _probe(world: World, process: str, client: Client, node_id: str, label: str,
             return False
         return True
 
-    return ask(world.history, invoke, works, writes=False, told=lambda alive: {"value": alive})
+    return record_call(world.history, invoke, works, writes=False, told=lambda alive: {"value": alive})

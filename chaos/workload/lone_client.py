@@ -28,18 +28,18 @@ def main() -> None:
     settings = json.loads(sys.stdin.readline())
     with Client(ClientConfig(settings["addresses"], settings["token"], Path(settings["ca_file"]))) as client:
         client.sys.leader()  # connect before the first write
-        _say({})
+        _respond({})
         for line in sys.stdin:
             request = json.loads(line)
             try:
                 result = client.kv.put(request["path"], request["data"])
             except Exception as error:  # noqa: BLE001  every error is reported as the outcome
-                _say({"outcome": outcome_of(error, writes=True), "error": type(error).__name__})
+                _respond({"outcome": outcome_of(error, writes=True), "error": type(error).__name__})
             else:
-                _say({"outcome": "ok", "version": result.version})
+                _respond({"outcome": "ok", "version": result.version})
 
 
-def _say(answer: dict[str, object]) -> None:
+def _respond(answer: dict[str, object]) -> None:
     print(json.dumps(answer), flush=True)  # noqa: T201  the harness reads stdout
 
 

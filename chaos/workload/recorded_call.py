@@ -24,7 +24,7 @@ def outcome_of(error: BaseException, *, writes: bool) -> Literal["fail", "info"]
     return "fail" if certain else "info"
 
 
-def some_node(world: World, rng: Random) -> str:
+def random_node(world: World, rng: Random) -> str:
     """Return a random current node. Membership can change during a run."""
     return rng.choice(sorted(world.cluster.nodes))
 
@@ -38,7 +38,7 @@ def in_threads(count: int, client: Callable[[int], None]) -> None:
         thread.join()
 
 
-def ask(
+def record_call(
     history: History,
     invoke: Entry,
     call: Callable[[], T],

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from holdfast.chaos.history import FINAL
 from holdfast.chaos.seeded_random import Random
-from holdfast.chaos.workload.recorded_call import ask, in_threads, some_node
+from holdfast.chaos.workload.recorded_call import in_threads, random_node, record_call
 from holdfast.chaos.world import MARKERS, World
 from holdfast.client import Client, errors
 
@@ -67,7 +67,7 @@ class Registers:
         seen: dict[str, int] = {}
         count = 0
         while not stop.is_set():
-            node_id = some_node(world, rng)
+            node_id = random_node(world, rng)
             with world.cluster.client(node_id, timeout_s=self.timeout_s, max_retries=0) as client:
                 for _ in range(rng.randrange(20, 60)):
                     if stop.wait(rng.uniform(0.5, 1.5) / self.rate):
@@ -112,7 +112,9 @@ class Registers:
             assert secret.data is not None, "registers are not deleted"
             return secret.version, str(secret.data[VALUE])
 
-        result = ask(world.history, invoke, get, writes=False, told=lambda seen: {"version": seen[0], "value": seen[1]})
+        result = record_call(
+            world.history, invoke, get, writes=False, told=lambda seen: {"version": seen[0], "value": seen[1]}
+        )
         return None if result is None else result[0]
 
     def _write(
@@ -120,7 +122,7 @@ class Registers:
     ) -> int | None:
         f = "write" if cas is None else "cas"
         invoke = world.history.invoke(process, f, node=node_id, key=key, value=value, version=cas)
-        result = ask(
+        result = record_call(
             world.history,
             invoke,
             lambda: client.kv.put(key, {VALUE: value}, cas=cas, mount=MOUNT),

@@ -9,7 +9,7 @@ import threading
 from dataclasses import dataclass
 
 from holdfast.chaos.seeded_random import Random
-from holdfast.chaos.workload.recorded_call import ask, in_threads, some_node
+from holdfast.chaos.workload.recorded_call import in_threads, random_node, record_call
 from holdfast.chaos.world import World
 from holdfast.client import Client
 
@@ -50,11 +50,11 @@ class Tokens:
 
     def _life(self, world: World, stop: threading.Event, rng: Random, process: str, label: str) -> None:
         """Create, use, revoke and reuse one token. The token's value is never recorded."""
-        token = self._make(world, process, label, some_node(world, rng))
+        token = self._make(world, process, label, random_node(world, rng))
         for step in range(USES_BEFORE + 1 + USES_AFTER):
             if stop.wait(rng.uniform(0.5, 1.5) / self.rate) or token is None:
                 return
-            node_id = some_node(world, rng)
+            node_id = random_node(world, rng)
             if step == USES_BEFORE:
                 self._revoke(world, process, label, node_id, token)
             else:
@@ -64,7 +64,7 @@ class Tokens:
         invoke = world.history.invoke(process, "make", node=node_id, key=label)
         with self._client_of(world, node_id) as client:
             parameters = {"ttl": self.ttl, "policies": ["default"], "no_parent": True}
-            response = ask(
+            response = record_call(
                 world.history, invoke, lambda: client.logical.write("auth/token/create", parameters), writes=True
             )
         return None if response is None or response.auth is None else str(response.auth["client_token"])
@@ -72,12 +72,12 @@ class Tokens:
     def _use(self, world: World, process: str, label: str, node_id: str, token: str) -> None:
         invoke = world.history.invoke(process, "use", node=node_id, key=label)
         with self._client_of(world, node_id, token) as client:
-            ask(world.history, invoke, lambda: client.logical.read("auth/token/lookup-self"), writes=False)
+            record_call(world.history, invoke, lambda: client.logical.read("auth/token/lookup-self"), writes=False)
 
     def _revoke(self, world: World, process: str, label: str, node_id: str, token: str) -> None:
         invoke = world.history.invoke(process, "revoke", node=node_id, key=label)
         with self._client_of(world, node_id, token) as client:
-            ask(world.history, invoke, lambda: client.logical.write("auth/token/revoke-self", {}), writes=True)
+            record_call(world.history, invoke, lambda: client.logical.write("auth/token/revoke-self", {}), writes=True)
 
     def _client_of(self, world: World, node_id: str, token: str | None = None) -> Client:
         return world.cluster.client(node_id, token=token, timeout_s=self.timeout_s, max_retries=0)

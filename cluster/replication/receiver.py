@@ -17,11 +17,12 @@ from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication import undo, wire
+from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.copying import FullCopy
 from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
     CANARY_KEY,
-    STANDING_KEY,
+    REPLICATION_STATE_KEY,
     Bookmark,
     Canary,
     Mode,
@@ -32,7 +33,6 @@ from holdfast.cluster.replication.records import (
 )
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
-from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY
 from holdfast.cluster.seal.retained_keyrings import MARKER, retention_puts
@@ -44,7 +44,7 @@ from holdfast.storage.key_wrapping import can_open, split_link
 IDLE_S = 1.0
 """The pause when there is no work."""
 
-TROUBLE_S = 0.2
+RETRY_DELAY_S = 0.2
 """The pause after a request to the primary failed."""
 
 PULL_BYTES = 1024 * 1024
@@ -56,10 +56,10 @@ COMMIT_S = 10.0
 ROLL_BACK_AFTER_S = 10.0
 """How long a performance secondary waits for its primary during a copy before it rolls back and serves again."""
 
-KEPT_S = 30.0
+BOOKMARK_INTERVAL_S = 30.0
 """How often the bookmark is stored while the primary's log advances without changes."""
 
-_WENT_BACK = (
+_PRIMARY_LOST_WRITES = (
     "the primary was recovered from a lost quorum, and its log no longer contains this secondary's position:"
     " it may lack acknowledged writes that this secondary has. Nothing was changed. To keep those writes,"
     " promote this cluster; to discard them, run update-primary here"
@@ -148,9 +148,9 @@ class Receiver:
             self.progress.state = "refused" if trouble.refused else "waiting"
             if standing.mode is Mode.PERFORMANCE:
                 await self._roll_back_if_stalled()
-            return IDLE_S if trouble.refused else TROUBLE_S
+            return IDLE_S if trouble.refused else RETRY_DELAY_S
         except StateChanged:
-            return TROUBLE_S
+            return RETRY_DELAY_S
         return 0.0
 
     def rest(self) -> Callable[[float], Awaitable[None]]:
@@ -285,7 +285,7 @@ class Receiver:
                     raise StateChanged  # a restore, another leader, or an operator who detached the primary
                 now_s = self._runtime.monotonic()
                 if pulled.unknown and pulled.at.lineage != bookmark.lineage:
-                    raise PrimaryError(primary.node, FailedPrecondition(_WENT_BACK))
+                    raise PrimaryError(primary.node, FailedPrecondition(_PRIMARY_LOST_WRITES))
                 if pulled.unknown:
                     _log.warning("replication_too_far_behind", index=bookmark.index, head=pulled.head)
                     await self.commit((), pulled.at, replace(bookmark, digest=b""))
@@ -315,7 +315,7 @@ class Receiver:
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
                 settled = moved.requests_since_ms != bookmark.requests_since_ms
                 raised = pulled.at.feature_level > self._raft.state.feature_level
-                must_commit = bool(pulled.changes) or now_s - written_s > KEPT_S or settled or raised
+                must_commit = bool(pulled.changes) or now_s - written_s > BOOKMARK_INTERVAL_S or settled or raised
                 next_requested_s = now_s
                 if pulled.leads and len(primary.nodes) > 1:
                     primary.turn()  # move the load off the primary's leader
@@ -392,7 +392,7 @@ class Receiver:
         keyring, changes = self._raft.state.get(KEYRING_KEY), tuple(changes)
         self._check_keyring(changes)
         link = b"" if keyring is None else split_link(keyring.value)[0]
-        changes = tuple(_linked(change, link) for change in changes) if link else changes
+        changes = tuple(_with_keyring_link(change, link) for change in changes) if link else changes
         if bookmark.usable and not bookmark.whole:  # a rollback would undo these, so retries must run again
             changes = tuple(replace(change, request=None) for change in changes)
             for puts in undo.undo_records(self._raft.state, changes):
@@ -431,7 +431,7 @@ class Receiver:
         standing = self._standings.following
         if standing is None or standing.primary is None or standing.promoting:
             raise StateChanged  # a rollback may be in progress
-        seen = Precondition(STANDING_KEY, self._standings.revision), Precondition(BOOKMARK_KEY, self._seen)
+        seen = Precondition(REPLICATION_STATE_KEY, self._standings.revision), Precondition(BOOKMARK_KEY, self._seen)
         batch = replace(batch, preconditions=(*seen, *batch.preconditions))
         outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)
         if not isinstance(outcome, Applied):
@@ -455,7 +455,7 @@ class Receiver:
             await self._propose(Batch(deletes=tuple(names)))
 
 
-def _linked(change: Change, link: bytes) -> Change:
+def _with_keyring_link(change: Change, link: bytes) -> Change:
     """Return the change with this cluster's link prepended to the keyring."""
     if all(put.key != KEYRING_KEY for put in change.puts):
         return change

@@ -14,7 +14,7 @@ import msgspec
 from holdfast.storage.decoding import decode_after_format, encode_after_format
 from holdfast.storage.keys import cluster_key
 
-STANDING_KEY = cluster_key("replication/dr")
+REPLICATION_STATE_KEY = cluster_key("replication/dr")
 """The key of the ReplicationState; absent in a cluster without replication."""
 
 BOOKMARK_KEY = cluster_key("replication/at")

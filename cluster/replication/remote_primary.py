@@ -15,7 +15,7 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 
 M = TypeVar("M", bound=msgspec.Struct)
 
-ANSWER_S = 20.0
+RESPONSE_TIMEOUT_S = 20.0
 """The response timeout, in addition to the long-poll time."""
 
 
@@ -69,7 +69,7 @@ class RemotePrimary:
         """Send a request to the current node. On failure, switch to the next node and raise PrimaryError."""
         node = self.node
         try:
-            return await self.ask_node(node, name, question, form, timeout_s=ANSWER_S + wait_s)
+            return await self.ask_node(node, name, question, form, timeout_s=RESPONSE_TIMEOUT_S + wait_s)
         except PrimaryError:
             if node == self.node:
                 self.turn()

@@ -17,6 +17,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs, reapply, wire
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
+from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.fencing import Fence
@@ -27,7 +28,6 @@ from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
-from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY, decode_config
@@ -37,7 +37,7 @@ from holdfast.storage.batch import Batch
 ANNOUNCED_EVERY_S = 2.0
 """How often a promoted cluster tries to contact its old primary."""
 
-ANSWER_S = 10.0
+RESPONSE_TIMEOUT_S = 10.0
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -279,7 +279,7 @@ class Replication:
         try:
             for node in remote.nodes:
                 try:
-                    await remote.ask_node(node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=ANSWER_S)
+                    await remote.ask_node(node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S)
                 except PrimaryError as trouble:
                     if trouble.refused and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)

@@ -19,7 +19,7 @@ from holdfast.cluster.runtime import Runtime
 
 EVERY_S = 1.0
 IN_TIME_S = 0.5
-ANSWER_S = 5.0
+RESPONSE_TIMEOUT_S = 5.0
 SILENT_LONGER_S = 60.0
 """How long reports stay suspended after a promotion was due. After that, the promotion counts as abandoned."""
 
@@ -109,7 +109,7 @@ class Reporter:
     async def _report(self, primary: RemotePrimary, node: str, report: wire.Report) -> wire.Reported | None:
         report = replace(report, echo=self._stamps.get(node, 0.0))
         try:
-            response = await primary.ask_node(node, wire.REPORT, report, wire.Reported, timeout_s=ANSWER_S)
+            response = await primary.ask_node(node, wire.REPORT, report, wire.Reported, timeout_s=RESPONSE_TIMEOUT_S)
         except PrimaryError as trouble:
             if trouble.may_have_arrived:
                 self._last_s = self._runtime.monotonic()

@@ -16,11 +16,11 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.backlog import Backlog, BacklogPart, InconsistentState
 from holdfast.cluster.replication.canary import Canaries
+from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.extent import Extent, extent_of
 from holdfast.cluster.replication.ranges import Range, Stored, ranges
 from holdfast.cluster.replication.records import ReplicationState, Secondary, Site, reserve_filters
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
-from holdfast.cluster.replication.total import ReplicatedTotal
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import retained_keyrings
 from holdfast.cluster.seal.records import KEYRING_KEY

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
-    STANDING_KEY,
+    REPLICATION_STATE_KEY,
     Bookmark,
     Filter,
     Invitation,
@@ -67,7 +67,7 @@ class ReplicationStateTracker:
 
     def refresh(self) -> None:
         """Reload the record. Raises Corruption."""
-        record = self._raft.state.get(STANDING_KEY)
+        record = self._raft.state.get(REPLICATION_STATE_KEY)
         revision = 0 if record is None else record.revision
         if revision == self.revision:
             return
@@ -78,7 +78,7 @@ class ReplicationStateTracker:
         self._on_change(before, self.current)
 
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
-        if STANDING_KEY in changed:
+        if REPLICATION_STATE_KEY in changed:
             self.refresh()
         elif self.secondary and BOOKMARK_KEY in changed:
             self._look()

@@ -12,7 +12,15 @@ from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs
 from holdfast.cluster.replication.extent import FIRST_KEYS
-from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Epoch, Mode, ReplicationState, Role, encode
+from holdfast.cluster.replication.records import (
+    BOOKMARK_KEY,
+    REPLICATION_STATE_KEY,
+    Epoch,
+    Mode,
+    ReplicationState,
+    Role,
+    encode,
+)
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY
@@ -70,12 +78,12 @@ class ReplicationStateWriter:
         keyring = self._raft.state.get(KEYRING_KEY)
         assert keyring is not None, "a cluster that replicates has keys"
         own[KEYRING_KEY] = keyring.value
-        replaced = (STANDING_KEY, BOOKMARK_KEY)
+        replaced = (REPLICATION_STATE_KEY, BOOKMARK_KEY)
         return Batch(puts=tuple(Put(key, value) for key, value in own.items() if key not in replaced))
 
     async def _store(self, standing: ReplicationState, more: Batch | None = None) -> ReplicationState:
         more = more or Batch()
-        await self._commit(replace(more, puts=(Put(STANDING_KEY, encode(standing)), *more.puts)))
+        await self._commit(replace(more, puts=(Put(REPLICATION_STATE_KEY, encode(standing)), *more.puts)))
         return standing
 
     async def _commit(self, batch: Batch) -> None:
@@ -84,7 +92,7 @@ class ReplicationStateWriter:
                 put.key: put for puts in retention_puts(self._raft.state, batch.replicated.changes) for put in puts
             }
             batch = replace(batch, puts=(*batch.puts, *retention.values()))
-        seen = Precondition(STANDING_KEY, self._standings.revision)
+        seen = Precondition(REPLICATION_STATE_KEY, self._standings.revision)
         outcome = await self._raft.propose(
             replace(batch, preconditions=(seen, *batch.preconditions)), timeout_s=COMMIT_S
         )

@@ -16,7 +16,7 @@ from holdfast.cluster.replication.fencing import promotion_delay_s
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
-    STANDING_KEY,
+    REPLICATION_STATE_KEY,
     Bookmark,
     ConsistentPoint,
     Epoch,
@@ -47,7 +47,7 @@ EPOCH_REVISIONS = 2**32
 different record here.
 """
 
-OUTWAIT_S_MAX = 25.0
+PROMOTION_WAIT_S_MAX = 25.0
 """The longest wait inside a promotion request; a client would time out soon after."""
 
 _log = structlog.stdlib.get_logger(__name__)
@@ -91,7 +91,7 @@ class Transitions(Secondaries):
             reduced = replace(standing, secondaries=others, invitations=invited, announce_to=())
             remaining, deletes = reduced if others or invited else standing.upstream, ()
         if remaining is None:
-            await self._commit(Batch(deletes=(STANDING_KEY, *deletes)))
+            await self._commit(Batch(deletes=(REPLICATION_STATE_KEY, *deletes)))
         else:
             await self._store(remaining, Batch(deletes=deletes))
 
@@ -246,7 +246,7 @@ class Transitions(Secondaries):
             await self._roll_back()
         now_ms = self._runtime.now_ms()
         promotion = Promotion(held.revision, now_ms, synced_ms or now_ms, await self._gaps(mode))
-        former = () if part.primary is None else (_former(part.primary, now_ms, mode),)
+        former = () if part.primary is None else (_old_primary_as_secondary(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
         siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
         secondaries = {entry.id: entry for entry in (*siblings, *standing.secondaries, *former)}
@@ -320,7 +320,7 @@ class Transitions(Secondaries):
         """Wait until fencing has stopped the old primary, if fencing is configured."""
         if standing.stop_writes_after_s:
             left_s = self._reporter.silence(promotion_delay_s(standing.stop_writes_after_s))
-            if left_s > OUTWAIT_S_MAX:
+            if left_s > PROMOTION_WAIT_S_MAX:
                 raise Unavailable(
                     f"the old primary may accept writes for another {left_s:.0f} s, which this cluster would"
                     " not receive: retry the promotion after that time",
@@ -438,5 +438,5 @@ def _not_usable() -> FailedPrecondition:
     )
 
 
-def _former(site: Site, now_ms: int, mode: Mode) -> Secondary:
+def _old_primary_as_secondary(site: Site, now_ms: int, mode: Mode) -> Secondary:
     return Secondary(id=f"{site.name or 'primary'}-{site.cluster_id[:8]}", site=site, since_ms=now_ms, mode=mode)

@@ -23,7 +23,7 @@ BATCH_BYTES, BATCH_RECORDS = 1024 * 1024, 5000
 """The approximate limits of one batch."""
 
 
-class Replaced(msgspec.Struct, frozen=True, array_like=True):
+class UndoRecord(msgspec.Struct, frozen=True, array_like=True):
     """A record as it was before the copy. stored: None if it did not exist."""
 
     key: bytes
@@ -39,7 +39,7 @@ def undo_records(state: StateMachine, changes: Iterable[Change]) -> Iterator[lis
             name = _PREFIX + frame(hashlib.blake2b(key, digest_size=_NAME_BYTES).digest())
             if name in puts or state.stored(name) is not None:
                 continue
-            value = msgspec.msgpack.encode(Replaced(key, state.stored(key)))
+            value = msgspec.msgpack.encode(UndoRecord(key, state.stored(key)))
             puts[name] = Put(name, value)
             size += len(value)
             if size >= BATCH_BYTES:
@@ -84,7 +84,7 @@ def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:
     names: list[bytes] = []
     size = 0
     for name, stored in state.stored_after(_PREFIX, successor(_PREFIX)):
-        replaced = decode_record(stored[_REVISION_BYTES:], Replaced, "an undo record")
+        replaced = decode_record(stored[_REVISION_BYTES:], UndoRecord, "an undo record")
         names.append(name)
         if replaced.stored is None:
             changes.append(Change(0, (), (replaced.key,)))

@@ -20,7 +20,7 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.replication.extent import FIRST_KEYS
-from holdfast.cluster.replication.records import BOOKMARK_KEY, STANDING_KEY, Bookmark, ReplicationState, decode
+from holdfast.cluster.replication.records import BOOKMARK_KEY, REPLICATION_STATE_KEY, Bookmark, ReplicationState, decode
 from holdfast.cluster.seal import reencryption, retained_keyrings
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.reencryption import PAGE, PAGES_PER_STEP_MAX, REQUESTS_GONE_MS, TIMEOUT_S
@@ -123,9 +123,9 @@ class Retirement:
         return rewritten
 
     async def _ownership(self) -> _Ownership:
-        record = await self._consensus.get(STANDING_KEY)
+        record = await self._consensus.get(REPLICATION_STATE_KEY)
         following = None if record is None else decode(record.value, ReplicationState).following
-        guard = Precondition(STANDING_KEY, 0 if record is None else record.revision)
+        guard = Precondition(REPLICATION_STATE_KEY, 0 if record is None else record.revision)
         return _Ownership(None if following is None else FIRST_KEYS[following.mode], guard)
 
     async def _is_complete(self) -> bool:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.cluster.replication.records import STANDING_KEY, ReplicationState, decode
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState, decode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_sender import UnsealResult
 from holdfast.cluster.seal.providers.wraps import Renewal
@@ -88,10 +88,10 @@ class RootRotation:
 
     async def _recipients(self) -> tuple[list[bytes], Precondition]:
         """Return the public keys of all secondaries, and the precondition that there are no others."""
-        seal, record = await self._consensus.get(SEAL_KEY), await self._consensus.get(STANDING_KEY)
+        seal, record = await self._consensus.get(SEAL_KEY), await self._consensus.get(REPLICATION_STATE_KEY)
         level_of(None if seal is None else seal.value).require(FeatureLevel.V0_3, "Rotating the root key")
         if record is None:
-            return [], Precondition(STANDING_KEY, 0)
+            return [], Precondition(REPLICATION_STATE_KEY, 0)
         standing = decode(record.value, ReplicationState)
         if standing.following is not None:
             raise FailedPrecondition("a secondary cannot rotate the root key: rotate it at the primary")
@@ -110,4 +110,4 @@ class RootRotation:
                     f"the secondary {name} was the first primary, so every cluster knows its root key: promote it and"
                     " rotate the root key there, or revoke it"
                 )
-        return [site.public_key for site in sites], Precondition(STANDING_KEY, record.revision)
+        return [site.public_key for site in sites], Precondition(REPLICATION_STATE_KEY, record.revision)

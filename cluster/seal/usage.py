@@ -11,7 +11,7 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
-from holdfast.cluster.replication.records import STANDING_KEY, ReplicationState, decode
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState, decode
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.storage.barrier import Barrier
@@ -49,7 +49,7 @@ async def reserved(transaction: Transaction, term: int) -> int:
 
 async def load_replication_state(consensus: Consensus) -> ReplicationState | None:
     """Return the cluster's replication state, or None if replication is not enabled."""
-    stored = await consensus.get(STANDING_KEY)
+    stored = await consensus.get(REPLICATION_STATE_KEY)
     return None if stored is None else decode(stored.value, ReplicationState)
 
 

@@ -1,6 +1,6 @@
 """The AWS engine's routes, compatible with Vault's.
 
-The AWS client is in `cloud.py`, root key rotation in `root.py` and static roles in `static.py`.
+The AWS client is in `client.py`, root key rotation in `rotate_root.py` and static roles in `static_creds.py`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import go_duration
-from holdfast.engines.aws.cloud import Cloud, Token
+from holdfast.engines.aws.client import AwsClient, StsRequest
 from holdfast.engines.aws.records import (
     ASSUMED,
     CONFIG,
@@ -44,13 +44,13 @@ from holdfast.engines.aws.records import (
     SESSION,
     STATIC,
     USER,
-    Lease,
+    LeaseConfig,
     Role,
-    Root,
+    RootConfig,
 )
 from holdfast.engines.aws.roles import Roles
-from holdfast.engines.aws.root import RootKey
-from holdfast.engines.aws.static import StaticRoles
+from holdfast.engines.aws.rotate_root import RootKey
+from holdfast.engines.aws.static_creds import StaticRoles
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 TEMPLATE = (
@@ -103,8 +103,8 @@ class AwsEngine:
     help = "Dynamic AWS credentials, compatible with Vault's AWS engine."
     period_s = 10
 
-    def __init__(self, cloud: Cloud | None = None) -> None:
-        self._cloud = cloud or Cloud()
+    def __init__(self, cloud: AwsClient | None = None) -> None:
+        self._cloud = cloud or AwsClient()
         self._threads = Threads("aws")
         self._roles = Roles(ROLES, Role)
         self._root = RootKey(self._cloud, self._threads)
@@ -161,7 +161,7 @@ class AwsEngine:
 
     async def read_root(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the root configuration in Vault's format, without the secret key."""
-        root = await find(view, f"{CONFIG}/{ROOT}", Root)
+        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig)
         if root is None:
             raise NotFound("the engine is not configured")
         data = {name: getattr(root, name) for name in _ROOT if name != "secret_key"}
@@ -171,7 +171,7 @@ class AwsEngine:
     async def write_root(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the root configuration. Omitted parameters keep their values."""
         parameters = {key: value for key, value in ctx.data.items() if value is not None}
-        before = await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
+        before = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         root = msgspec.structs.replace(before, **parameters)
         if before.access_key != root.access_key:
             if "secret_key" not in parameters:
@@ -190,13 +190,13 @@ class AwsEngine:
             )
         if root.username_template:
             for kind in (USER, SESSION):
-                usernames.check(root.username_template, _facts_of("role", kind))
+                usernames.check(root.username_template, _template_variables("role", kind))
         save(view, f"{CONFIG}/{ROOT}", root)
         return Response()
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the lease configuration in Vault's format."""
-        lease = await find(view, f"{CONFIG}/{LEASE}", Lease)
+        lease = await find(view, f"{CONFIG}/{LEASE}", LeaseConfig)
         if lease is None:
             raise NotFound("no lease configuration exists")
         return Response(data={"lease": go_duration(lease.lease), "lease_max": go_duration(lease.lease_max)})
@@ -205,7 +205,7 @@ class AwsEngine:
         """Write the lease configuration, which applies to all roles."""
         if ctx.data["lease"] > ctx.data["lease_max"]:
             raise InvalidArgument("lease must not be longer than lease_max", field="lease")
-        save(view, f"{CONFIG}/{LEASE}", Lease(**ctx.data))
+        save(view, f"{CONFIG}/{LEASE}", LeaseConfig(**ctx.data))
         return Response()
 
     # --- credentials
@@ -214,7 +214,7 @@ class AwsEngine:
         """Generate credentials for a role: an IAM user with an access key, or STS credentials."""
         name = ctx.fields["name"]
         role = await self._roles.load(ctx, view)
-        root = await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
+        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
         template_data = usernames.TemplateData(
@@ -222,7 +222,7 @@ class AwsEngine:
             name,
             ctx.now,
             ctx.random_bytes,
-            _facts_of(name, kind),
+            _template_variables(name, kind),
         )
         template = root.username_template or TEMPLATE
         if kind != USER:
@@ -233,7 +233,7 @@ class AwsEngine:
             key = await self._threads(self._cloud.make_user, root, role, user, name, context.until)
             return {"access_key": key.key_id, "secret_key": key.secret, "session_token": None}
 
-        lease = await find(view, f"{CONFIG}/{LEASE}", Lease)
+        lease = await find(view, f"{CONFIG}/{LEASE}", LeaseConfig)
         ttl_s, max_ttl_s = (lease.lease, lease.lease_max) if lease else (0, 0)
         return Response(
             data={},
@@ -241,7 +241,7 @@ class AwsEngine:
             act=Act(do=make),
         )
 
-    def _token(self, ctx: HandlerContext, root: Root, role: Role, kind: str, session: str) -> Response:
+    def _token(self, ctx: HandlerContext, root: RootConfig, role: Role, kind: str, session: str) -> Response:
         """Generate STS credentials. They cannot be revoked, so the lease has the same TTL and is not renewable."""
         max_ttl_s = min(role.max_sts_ttl or _TOKEN_S_MAX[kind], _TOKEN_S_MAX[kind])
         ttl_s = min(ctx.data["ttl"] or role.default_sts_ttl or _TOKEN_S, max_ttl_s)
@@ -253,7 +253,7 @@ class AwsEngine:
         if role.mfa_serial_number and not ctx.data["mfa_code"]:
             raise InvalidArgument("mfa_code is missing: send the current code of the MFA device", field="mfa_code")
         session = ctx.data["role_session_name"] or session
-        request = Token(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
+        request = StsRequest(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 
         async def make(context: ActContext) -> Mapping[str, Any]:
             response = await self._threads(self._cloud.token, root, role, request, context.until)
@@ -277,7 +277,7 @@ class AwsEngine:
         name = context.private.get("username")
         if not name:
             return
-        root = await find(view, f"{CONFIG}/{ROOT}", Root) or Root()
+        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         await self._threads.undo(self._cloud.remove_user, root, name)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
@@ -285,5 +285,5 @@ class AwsEngine:
         return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
 
 
-def _facts_of(role: str, kind: str) -> Mapping[str, str]:
+def _template_variables(role: str, kind: str) -> Mapping[str, str]:
     return {"PolicyName": role, "Type": "IAM" if kind == USER else "STS"}

@@ -1,7 +1,7 @@
 """The AWS engine's stored records. The layout of the mount's view:
 
-config/root          the engine's AWS credentials and endpoints (`Root`)
-config/lease         the lease TTLs of IAM users (`Lease`)
+config/root          the engine's AWS credentials and endpoints (`RootConfig`)
+config/lease         the lease TTLs of IAM users (`LeaseConfig`)
 roles/<name>         a dynamic role (`Role`)
 static-roles/<name>  a static role (`StaticRole`)
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
@@ -20,7 +20,7 @@ CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static
 USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_token", "session_token"
 
 
-class Root(msgspec.Struct, frozen=True, kw_only=True):
+class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The root configuration, with Vault's fields. Without a key, the node's default AWS credential chain is used.
 
     changing: the Unix time at which the rotation in progress began; 0 if there is none.
@@ -42,10 +42,10 @@ class Root(msgspec.Struct, frozen=True, kw_only=True):
     retired: str = ""
 
     def __repr__(self) -> str:
-        return "<Root>"
+        return "<RootConfig>"
 
 
-class Lease(msgspec.Struct, frozen=True, kw_only=True):
+class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The lease configuration, in seconds."""
 
     format: int = 1

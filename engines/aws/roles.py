@@ -51,7 +51,7 @@ _ROLE: Mapping[str, Field] = {
     "policy": JsonText("A legacy parameter.", deprecated="policy_document", bytes_max=10_240, default=None),
     "arn": Text("A legacy parameter.", deprecated="policy_arns or role_arns", default=None),
 }
-_ONLY: Mapping[str, tuple[str, ...]] = {
+_VALID_CREDENTIAL_TYPES: Mapping[str, tuple[str, ...]] = {
     "role_arns": (ASSUMED,),
     "session_tags": (ASSUMED, FEDERATED),
     "external_id": (ASSUMED,),
@@ -93,11 +93,11 @@ class Roles(Folder[Role]):
         parameters = {key: value for key, value in merged.items() if value}
         legacy = {name: parameters.pop(name) for name in ("policy", "arn") if name in parameters}
         if legacy:
-            parameters = _from_older(parameters, **legacy)
+            parameters = _translate_legacy_parameters(parameters, **legacy)
         types = parameters.pop("credential_type", ())
         if not types:
             raise InvalidArgument("credential_type is missing", field="credential_type")
-        for name, kinds in _ONLY.items():
+        for name, kinds in _VALID_CREDENTIAL_TYPES.items():
             if name in parameters and not set(kinds) & set(types):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
         role = Role(credential_types=types, **parameters)
@@ -108,7 +108,7 @@ class Roles(Folder[Role]):
         return Response(warnings=legacy_warnings if legacy else ())
 
 
-def _from_older(sent: Mapping[str, Any], policy: str = "", arn: str = "") -> dict[str, Any]:
+def _translate_legacy_parameters(sent: Mapping[str, Any], policy: str = "", arn: str = "") -> dict[str, Any]:
     """Translate the deprecated `policy` and `arn` parameters to their current equivalents."""
     if not sent.keys().isdisjoint({"credential_type", "policy_document", "policy_arns", "role_arns"}):
         raise InvalidArgument(

@@ -10,12 +10,12 @@ from typing import Protocol
 from holdfast.core.plugin.acting import Deadline
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 
-QUOTED = "'\"`\\"
+SQL_QUOTE_CHARACTERS = "'\"`\\"
 """Characters that end or escape an SQL string or identifier. Values substituted into statements never contain them."""
 
 USERNAME, PASSWORD = "{{username}}", "{{password}}"
 
-_PLAIN = re.compile(rf"[^{re.escape(QUOTED)}\x00-\x1f\x7f]+")
+_SQL_SAFE = re.compile(rf"[^{re.escape(SQL_QUOTE_CHARACTERS)}\x00-\x1f\x7f]+")
 
 
 @dataclass(frozen=True)
@@ -66,15 +66,17 @@ class Driver(Protocol):
         ...
 
 
-def plain(text: str) -> bool:
+def is_sql_safe(text: str) -> bool:
     """Return whether a value can be used in an SQL statement without escaping."""
-    return _PLAIN.fullmatch(text) is not None
+    return _SQL_SAFE.fullmatch(text) is not None
 
 
-def filled(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
+def render_statements(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
     """Fill in the {{placeholders}} of statements. Raises InvalidArgument if a value would need escaping."""
-    if not all(map(plain, values.values())):
-        raise InvalidArgument(f"a name or password for a statement contains one of {' '.join(QUOTED)}: choose another")
+    if not all(map(is_sql_safe, values.values())):
+        raise InvalidArgument(
+            f"a name or password for a statement contains one of {' '.join(SQL_QUOTE_CHARACTERS)}: choose another"
+        )
     statements = []
     for text in texts:
         for name, value in values.items():
@@ -83,12 +85,12 @@ def filled(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
     return statements
 
 
-def shown(url: str) -> str:
+def redact_url(url: str) -> str:
     """Return a connection URL with its password masked."""
-    url = re.sub(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)", _masked, url)
+    url = re.sub(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)", _mask_password, url)
     start = "//" if "//" in url else "^"
-    return re.sub(rf"({start}[^:/@]*:)(.*)(?=@)", _masked, url, count=1, flags=re.DOTALL)
+    return re.sub(rf"({start}[^:/@]*:)(.*)(?=@)", _mask_password, url, count=1, flags=re.DOTALL)
 
 
-def _masked(found: re.Match[str]) -> str:
+def _mask_password(found: re.Match[str]) -> str:
     return found[0] if found[2].strip("'") == PASSWORD else f"{found[1]}*****"

@@ -1,4 +1,5 @@
-"""The database engine's routes, compatible with Vault's. Storage is in `records.py` and static roles in `static.py`."""
+"""The database engine's routes, compatible with Vault's. Storage is in `records.py` and static roles in
+`static_creds.py`."""
 
 from __future__ import annotations
 
@@ -32,7 +33,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.due_index import do_first_due
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.database.driver import filled, shown
+from holdfast.engines.database.driver import redact_url, render_statements
 from holdfast.engines.database.drivers import Connections, check_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
@@ -46,8 +47,8 @@ from holdfast.engines.database.records import (
     find,
     save,
 )
-from holdfast.engines.database.root import RootPassword
-from holdfast.engines.database.static import StaticRoles
+from holdfast.engines.database.rotate_root import RootPassword
+from holdfast.engines.database.static_creds import StaticRoles
 from holdfast.proto.errors import (
     Conflict,
     FailedPrecondition,
@@ -56,7 +57,7 @@ from holdfast.proto.errors import (
     Unavailable,
 )
 
-_LONGER_S = 5
+_EXPIRATION_MARGIN_S = 5
 """How long a database user remains valid after its lease expires, to allow for clock skew."""
 
 _CONFIG: Mapping[str, Field] = {
@@ -99,7 +100,7 @@ _ROLE: Mapping[str, Field] = {
 class _Connections(Folder[Config]):
     def shown(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
         """Describe a connection in Vault's format, without the password."""
-        details: dict[str, Any] = {"connection_url": shown(record.connection_url), "username": record.username}
+        details: dict[str, Any] = {"connection_url": redact_url(record.connection_url), "username": record.username}
         for setting in (
             "username_template",
             "max_open_connections",
@@ -248,13 +249,15 @@ class DatabaseEngine:
             expires = context.lease_ends or ctx.now
             values = {"name": name, "username": name, "password": password, "expiration": _expiration(expires)}
             try:
-                await self._connections.run(config, filled(role.creation_statements, values), context.until)
+                await self._connections.run(config, render_statements(role.creation_statements, values), context.until)
             except NothingDone:
                 raise
             except HoldfastError:
                 if role.rollback_statements:
                     with contextlib.suppress(HoldfastError, NothingDone):
-                        await self._connections.run(config, filled(role.rollback_statements, values), context.until)
+                        await self._connections.run(
+                            config, render_statements(role.rollback_statements, values), context.until
+                        )
                 raise
 
         private = {"username": name, "role": role_name, "db_name": role.db_name}
@@ -292,7 +295,7 @@ class DatabaseEngine:
                     "this user's connection no longer exists: create it again"
                 )
             else:
-                statements = filled(revocation, {"name": name, "username": name})
+                statements = render_statements(revocation, {"name": name, "username": name})
                 databases.setdefault(private["db_name"], (config, {}))[1][name] = statements
 
         async def drop(config: Config, users: Mapping[str, Sequence[str]]) -> None:
@@ -316,7 +319,7 @@ class DatabaseEngine:
         renewal = (await self._connections.driver(config.plugin_name)).renewal
         name, expires = private["username"], context.ends or context.now
         values = {"name": name, "username": name, "expiration": _expiration(expires)}
-        statements = filled((role and role.renew_statements) or (renewal,) if renewal else (), values)
+        statements = render_statements((role and role.renew_statements) or (renewal,) if renewal else (), values)
         if statements:
             await self._changed(config, statements)
 
@@ -332,4 +335,4 @@ class DatabaseEngine:
 
 
 def _expiration(ends: datetime) -> str:
-    return (ends + timedelta(seconds=_LONGER_S)).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S+0000")
+    return (ends + timedelta(seconds=_EXPIRATION_MARGIN_S)).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S+0000")

@@ -19,9 +19,9 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgu
 
 _URL = re.compile(r"(?P<user>[^:]*):(?P<password>.*)@tcp\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?")
 
-_REFUSED_LOGINS = (1044, 1045, 1698)
+_LOGIN_ERRORS = (1044, 1045, 1698)
 
-_IN_VAIN = (1044, 1045, 1064, 1142, 1227, 1396, 1819)
+_NO_EFFECT_ERRORS = (1044, 1045, 1064, 1142, 1227, 1396, 1819)
 """Error numbers that guarantee that the statement had no effect: permissions, syntax, unknown user, weak password.
 After any other error, including a lost connection, the statement may have taken effect.
 """
@@ -60,7 +60,7 @@ DRIVER = MysqlDriver()
 
 def _drop(target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -> Mapping[str, HoldfastError | None]:
     outcomes: dict[str, HoldfastError | None] = {}
-    with contextlib.closing(_connected(target, until)) as connection, connection.cursor() as cursor:
+    with contextlib.closing(_connect(target, until)) as connection, connection.cursor() as cursor:
         try:
             cursor.execute(_SESSION)
             cursor.execute("SELECT user, host FROM mysql.user WHERE user IN %s", (list(users),))
@@ -68,7 +68,7 @@ def _drop(target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -
             for account in cursor.fetchall():
                 drop_statements.setdefault(account[0], []).append(cursor.mogrify("DROP USER IF EXISTS %s@%s", account))
         except pymysql.Error as error:
-            raise _refusal(error) from None
+            raise _statement_error(error) from None
         for name, statements in users.items():
             try:
                 for text in (statements or drop_statements[name]) if name in drop_statements else ():
@@ -82,14 +82,14 @@ def _drop(target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -
                     break
                 raise
             except pymysql.Error as error:
-                outcomes[name] = _refusal(error)
+                outcomes[name] = _statement_error(error)
                 if not connection.open:
                     break
     return outcomes
 
 
 def _run(target: Target, texts: Sequence[str], until: Deadline) -> None:
-    with contextlib.closing(_connected(target, until)) as connection, connection.cursor() as cursor:
+    with contextlib.closing(_connect(target, until)) as connection, connection.cursor() as cursor:
         may_have_applied = False  # whether a statement took effect, or may have
         try:
             cursor.execute(_SESSION)
@@ -98,16 +98,16 @@ def _run(target: Target, texts: Sequence[str], until: Deadline) -> None:
                 try:
                     cursor.execute(text)
                 except pymysql.Error as error:
-                    may_have_applied = may_have_applied or _number(error) not in _IN_VAIN
+                    may_have_applied = may_have_applied or _error_number(error) not in _NO_EFFECT_ERRORS
                     raise
                 may_have_applied = True
                 while cursor.nextset():
                     pass
         except pymysql.Error as error:
-            raise _refusal(error) if may_have_applied else NothingDone(_refusal(error)) from None
+            raise _statement_error(error) if may_have_applied else NothingDone(_statement_error(error)) from None
 
 
-def _connected(target: Target, until: Deadline) -> Any:
+def _connect(target: Target, until: Deadline) -> Any:
     """Open a connection, trying each password. Raises NothingDone."""
     parameters = _parameters(target)
     failure: HoldfastError = FailedPrecondition("the connection has no password: write it to config/<name>")
@@ -118,8 +118,8 @@ def _connected(target: Target, until: Deadline) -> Any:
         try:
             return pymysql.connect(**{**parameters, **limits, "password": login_password})
         except pymysql.Error as error:
-            refused = bool(error.args) and error.args[0] in _REFUSED_LOGINS
-            failure = _unreached(error, refused=refused)
+            refused = bool(error.args) and error.args[0] in _LOGIN_ERRORS
+            failure = _connection_error(error, refused=refused)
             if not refused:
                 break
     raise NothingDone(failure)
@@ -164,7 +164,7 @@ def _tls(*, verified: bool) -> ssl.SSLContext:
     return context
 
 
-def _unreached(error: Any, *, refused: bool) -> HoldfastError:
+def _connection_error(error: Any, *, refused: bool) -> HoldfastError:
     if refused:
         return FailedPrecondition("the database rejected the username or password")
     name = describe_failure(error)
@@ -173,13 +173,13 @@ def _unreached(error: Any, *, refused: bool) -> HoldfastError:
     )
 
 
-def _number(error: Any) -> int:
+def _error_number(error: Any) -> int:
     return error.args[0] if error.args and isinstance(error.args[0], int) else 0
 
 
-def _refusal(error: Any) -> HoldfastError:
+def _statement_error(error: Any) -> HoldfastError:
     """Translate a statement's error, using only its number because the message may quote the statement."""
-    number = _number(error)
+    number = _error_number(error)
     if number in (0, 1205, 2006, 2013):
         return Unavailable(f"the database aborted the operation (error {number}): check its log, then retry")
     return FailedPrecondition(f"the database rejected a statement (error {number}): check the role's statements")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.database.driver import QUOTED
+from holdfast.engines.database.driver import SQL_QUOTE_CHARACTERS
 from holdfast.engines.database.records import Config
 
 _LENGTH = 20
@@ -15,7 +15,7 @@ _GROUPS = ("abcdefghijklmnopqrstuvwxyz", "ABCDEFGHIJKLMNOPQRSTUVWXYZ", "01234567
 async def new_password(context: HandlerContext | PeriodicContext, config: Config) -> str:
     """Generate a password that needs no SQL escaping. Raises FailedPrecondition if the policy cannot guarantee that."""
     if config.password_policy:
-        return await context.make_password(config.password_policy, without=QUOTED)
+        return await context.make_password(config.password_policy, without=SQL_QUOTE_CHARACTERS)
     while True:  # about one candidate in four is accepted
         password = random_text(_LENGTH, context.random_bytes, "".join(_GROUPS))
         if password[0] != "-" and all(set(group).intersection(password) for group in _GROUPS):

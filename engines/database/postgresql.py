@@ -15,10 +15,10 @@ from holdfast.core.plugin.acting import ACT_S, Deadline, NothingDone
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
-_MARKS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
+_PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
 """Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
 
-_REFUSED = ("service", "servicefile", "passfile")
+_FORBIDDEN_OPTIONS = ("service", "servicefile", "passfile")
 """Forbidden URL options: they name local files that could redirect the connection."""
 
 _BEGIN = f"""BEGIN;
@@ -29,7 +29,7 @@ SELECT pg_advisory_xact_lock(7453060912846211)""".encode()
 serializes transactions, because concurrent grants on one table fail with "tuple concurrently updated".
 """
 
-_KEPT_S = 5.0
+_IDLE_TIMEOUT_S = 5.0
 
 _NAME_MAX = 63
 """The maximum length of a role name. PostgreSQL truncates longer names on creation, but not in string comparisons."""
@@ -80,7 +80,7 @@ class PostgresDriver:
     rotation = """ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"""
 
     def __init__(self) -> None:
-        self._kept = _Kept()
+        self._kept = _ConnectionPool()
 
     def check(self, target: Target) -> None:
         _parameters(target, "")
@@ -97,11 +97,11 @@ class PostgresDriver:
                 # If the transaction is not in the failed state, a statement ended it, and changes may have been
                 # committed.
                 rolled_back = connection.info.transaction_status is TransactionStatus.INERROR
-                raise NothingDone(_refusal(error)) if rolled_back else _refusal(error) from None
+                raise NothingDone(_statement_error(error)) if rolled_back else _statement_error(error) from None
             try:
                 await connection.execute(b"COMMIT")
             except errors.Error as error:
-                raise _refusal(error) from None
+                raise _statement_error(error) from None
 
     async def drop(
         self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
@@ -113,15 +113,15 @@ class PostgresDriver:
         users = {truncated: users[name] for truncated, name in names.items()}
         async with self._connected(target, until, anew=False) as connection:
             try:
-                await connection.execute(_whole(_about(_LOCK_OUT, list(users))))
+                await connection.execute(_as_transaction(_with_names(_LOCK_OUT, list(users))))
                 if plain := [name for name, texts in users.items() if not texts]:
-                    await connection.execute(_whole(_about(_DROP, plain)))
+                    await connection.execute(_as_transaction(_with_names(_DROP, plain)))
                 cursor = await connection.execute(
                     "SELECT rolname FROM pg_roles WHERE rolname = ANY (%s)", [list(users)]
                 )
                 remaining = [name for (name,) in await cursor.fetchall()]
             except errors.Error as error:
-                raise _refusal(error) from None
+                raise _statement_error(error) from None
             outcomes: dict[str, HoldfastError | None] = {name: None for name in users if name not in remaining}
             for name in remaining:
                 try:
@@ -131,10 +131,10 @@ class PostgresDriver:
                         break
                     raise
                 try:
-                    await connection.execute(_whole(*(users[name] or [_about(_DROP, [name])])))
+                    await connection.execute(_as_transaction(*(users[name] or [_with_names(_DROP, [name])])))
                     outcomes[name] = None
                 except errors.Error as error:
-                    outcomes[name] = _refusal(error)
+                    outcomes[name] = _statement_error(error)
                     if connection.closed:
                         break
                     await connection.execute(b"ROLLBACK")
@@ -154,7 +154,7 @@ class PostgresDriver:
         self._kept.keep(target, connection)
 
 
-class _Kept:
+class _ConnectionPool:
     """A pool of recently used connections. Connecting costs more than creating a user."""
 
     def __init__(self) -> None:
@@ -181,7 +181,7 @@ class _Kept:
         """Return a connection to the pool for `_KEPT_S` seconds."""
         loop = asyncio.get_running_loop()
         self._idle.setdefault(target, []).append((loop, connection))
-        loop.call_later(_KEPT_S, self._end, target, (loop, connection))
+        loop.call_later(_IDLE_TIMEOUT_S, self._end, target, (loop, connection))
 
     def _end(self, target: Target, kept: tuple[asyncio.AbstractEventLoop, Any]) -> None:
         idle = self._idle.get(target, [])
@@ -195,12 +195,12 @@ class _Kept:
 DRIVER = PostgresDriver()
 
 
-def _whole(*texts: str) -> bytes:
+def _as_transaction(*texts: str) -> bytes:
     """Join statements into one transaction that is sent in a single round trip."""
     return b";\n".join([_BEGIN, *(text.encode() for text in texts), b"COMMIT"])
 
 
-def _about(text: str, names: Sequence[str]) -> str:
+def _with_names(text: str, names: Sequence[str]) -> str:
     """Substitute an SQL array of user names for {{names}}."""
     return text.replace("{{names}}", f"{sql.Literal(list(names)).as_string(None)}::text[]")
 
@@ -215,15 +215,15 @@ async def _connect(target: Target, until: Deadline) -> Any:
                 **parameters, autocommit=True, prepare_threshold=None, connect_timeout=left_s
             )
         except errors.Error as error:
-            if number == len(target.passwords) or not _is_login(error):
-                raise NothingDone(_unreached(error)) from None
+            if number == len(target.passwords) or not _may_be_login_failure(error):
+                raise NothingDone(_connection_error(error)) from None
     raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
 
 
 def _parameters(target: Target, password: str) -> dict[str, Any]:
     """Parse the URL into libpq connection parameters. Raises InvalidArgument."""
     url, values = target.url, {USERNAME: target.username, PASSWORD: password}
-    for placeholder, mark in _MARKS.items():
+    for placeholder, mark in _PLACEHOLDER_TOKENS.items():
         url = url.replace(placeholder, mark)
     try:
         parameters = conninfo.conninfo_to_dict(url)
@@ -234,12 +234,12 @@ def _parameters(target: Target, password: str) -> dict[str, Any]:
             field="connection_url",
         ) from None
     for name, value in parameters.items():
-        for placeholder, mark in _MARKS.items():
+        for placeholder, mark in _PLACEHOLDER_TOKENS.items():
             value = str(value).replace(mark, values[placeholder])
         parameters[name] = value
     if not (parameters.get("host") or parameters.get("hostaddr")):
         raise InvalidArgument("connection_url names no host", field="connection_url")
-    if used := [name for name in _REFUSED if name in parameters]:
+    if used := [name for name in _FORBIDDEN_OPTIONS if name in parameters]:
         raise InvalidArgument(
             f"connection_url must not contain {used[0]}: write the values themselves into the URL",
             field="connection_url",
@@ -247,7 +247,7 @@ def _parameters(target: Target, password: str) -> dict[str, Any]:
     return {"application_name": "holdfast", **parameters, "gssencmode": "disable"}
 
 
-def _is_login(error: Any) -> bool:
+def _may_be_login_failure(error: Any) -> bool:
     """Return whether a connection error may be an authentication failure, so that the next password should be tried.
 
     The library reports no error code while connecting, and the server's message may be in any language, so every
@@ -265,7 +265,7 @@ _TLS_REASONS = (
 """Phrases of libpq that an error may repeat. The rest of its text can quote the connection URL."""
 
 
-def _unreached(error: Any) -> HoldfastError:
+def _connection_error(error: Any) -> HoldfastError:
     text = str(error)
     if isinstance(error, errors.ConnectionTimeout):
         return Unavailable("the database does not respond: check the host and port in connection_url, and the firewall")
@@ -283,7 +283,7 @@ def _unreached(error: Any) -> HoldfastError:
     )
 
 
-def _refusal(error: Any) -> HoldfastError:
+def _statement_error(error: Any) -> HoldfastError:
     """Translate a statement's error, using only its class and SQLSTATE because the message may quote the statement."""
     if error.sqlstate is None or error.sqlstate[:2] in ("08", "53", "57"):
         return Unavailable(f"the database aborted the operation ({type(error).__name__}): check its log, then retry")

@@ -97,7 +97,7 @@ class Statements(Field):
             raise InvalidArgument(f"{name} must be an SQL string or a list of SQL strings", field=name)
         if sum(len(text.encode(errors="surrogatepass")) for text in texts) > STATEMENTS_BYTES_MAX:
             raise InvalidArgument(f"{name} is over {STATEMENTS_BYTES_MAX} bytes long", field=name)
-        if any("\x00" in text or (not text.isascii() and _torn(text)) for text in texts):
+        if any("\x00" in text or (not text.isascii() and _has_surrogate(text)) for text in texts):
             raise InvalidArgument(f"{name} contains a NUL character or invalid Unicode", field=name)
         return tuple(text for text in texts if text.strip())
 
@@ -123,6 +123,6 @@ def save(view: StorageView, folder: str, name: str, record: Config | Role) -> No
     records.save(view, f"{folder}/{name}", record)
 
 
-def _torn(text: str) -> bool:
+def _has_surrogate(text: str) -> bool:
     """Return whether the string contains a lone surrogate."""
     return any("\ud800" <= character <= "\udfff" for character in text)

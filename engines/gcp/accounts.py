@@ -29,20 +29,30 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.acting import LATE_S, ActContext, Deadline, Threads, in_order
 from holdfast.core.plugin.folder import Folder
 from holdfast.engines.gcp import bindings
-from holdfast.engines.gcp.google import EVERYTHING, Asker, Google
+from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient
+from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
 from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, project_of
-from holdfast.engines.gcp.records import KEY, ROLESETS, STATIC, TOKEN, Account, Doomed, doom, load_config, spare
-from holdfast.engines.gcp.secrets import KEY_MEMBERS, Secrets
+from holdfast.engines.gcp.records import (
+    KEY,
+    ROLESETS,
+    STATIC,
+    TOKEN,
+    Account,
+    PendingDeletion,
+    cancel_deletion,
+    load_config,
+    schedule_deletion,
+)
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
-_TOKEN_KEY_LIVES = timedelta(days=3650)
+_TOKEN_KEY_LIFETIME = timedelta(days=3650)
 
 _COMMON: Mapping[str, Field] = {
     "secret_type": Text("The type of secret: access_token or service_account_key.", choices=(TOKEN, KEY), default=None),
     "bindings": bindings.BindingsText("The IAM roles of the service account, by resource.", default=None),
     "token_scopes": Texts("The OAuth scopes of access tokens. Defaults to cloud-platform.", default=None),
 }
-_MEMBERS: Mapping[str, Mapping[str, Field]] = {
+_PARAMETERS: Mapping[str, Mapping[str, Field]] = {
     ROLESETS: {"project": Text("The project in which the service account is created.", default=None), **_COMMON},
     STATIC: {"service_account_email": Text("The email address of the service account.", default=None), **_COMMON},
 }
@@ -56,7 +66,7 @@ class Accounts(Folder[Account]):
     """Handles the accounts in `folder` (ROLESETS or STATIC). `new_key` generates a private key."""
 
     def __init__(
-        self, folder: str, google: Google, threads: Threads, secrets: Secrets, new_key: Callable[[], str]
+        self, folder: str, google: GoogleClient, threads: Threads, secrets: CredentialIssuer, new_key: Callable[[], str]
     ) -> None:
         super().__init__(folder, Account, "account", "The name of the roleset or static account.")
         self._google = google
@@ -83,7 +93,7 @@ class Accounts(Folder[Account]):
         return (
             *self.record_paths(
                 OperationSpec(
-                    self.write, "Create or update the entry. Omitted parameters keep their values.", _MEMBERS[folder]
+                    self.write, "Create or update the entry. Omitted parameters keep their values.", _PARAMETERS[folder]
                 ),
                 _HELP[folder],
                 several="The names of the entries.",
@@ -111,7 +121,7 @@ class Accounts(Folder[Account]):
         )
 
     def _key(self, path: str) -> PathSpec:
-        operation = OperationSpec(self.key, "Generate a credential.", KEY_MEMBERS, writes=True, in_turn=False)
+        operation = OperationSpec(self.key, "Generate a credential.", KEY_PARAMETERS, writes=True, in_turn=False)
         return PathSpec(
             path,
             {Operation.READ: operation, Operation.UPDATE: operation},
@@ -154,7 +164,7 @@ class Accounts(Folder[Account]):
                 raise InvalidArgument(
                     "bindings is missing: the service account would have no permissions", field="bindings"
                 )
-            after = Account(email=email, **{"token_scopes": EVERYTHING, **parameters})
+            after = Account(email=email, **{"token_scopes": DEFAULT_SCOPES, **parameters})
             return await self._made(ctx, view, None, after)
         for name, value in (("email", email), *((name, parameters.get(name)) for name in ("project", "secret_type"))):
             if value and value != getattr(before, name):
@@ -185,19 +195,19 @@ class Accounts(Folder[Account]):
         return await super().delete(ctx, view)
 
     def _remove(self, ctx: HandlerContext, view: StorageView, account: Account, **how: Any) -> None:
-        doom(view, ctx.random_bytes(12).hex(), self._doomed(account, **how), ctx.now.timestamp())
+        schedule_deletion(view, ctx.random_bytes(12).hex(), self._doomed(account, **how), ctx.now.timestamp())
 
-    def _doomed(self, account: Account, *, key_only: bool = False, beside: Account | None = None) -> Doomed:
+    def _doomed(self, account: Account, *, key_only: bool = False, beside: Account | None = None) -> PendingDeletion:
         """Return the resources of an account to delete.
 
         `beside` is the record that remains. If it refers to the same service account, its bindings are preserved.
         """
         key = fingerprint(account.private_key) if account.private_key else ""
         if key_only:
-            return Doomed(email=account.email, key=key)
+            return PendingDeletion(email=account.email, key=key)
         same = beside is not None and beside.email == account.email
-        removed_bindings = bindings.without(account.bindings, beside.bindings) if beside and same else account.bindings
-        return Doomed(email=account.email, key=key, bindings=removed_bindings, whole=self.path == ROLESETS)
+        removed_bindings = bindings.subtract(account.bindings, beside.bindings) if beside and same else account.bindings
+        return PendingDeletion(email=account.email, key=key, bindings=removed_bindings, whole=self.path == ROLESETS)
 
     async def _made(
         self, ctx: HandlerContext, view: StorageView, before: Account | None, after: Account, *, key_only: bool = False
@@ -215,7 +225,7 @@ class Accounts(Folder[Account]):
             after = msgspec.structs.replace(after, private_key=await ctx.compute(self._new_key), private_key_id="")
         intent = ctx.random_bytes(12).hex()
         deletion = self._doomed(after, key_only=key_only, beside=before)
-        due = doom(view, intent, deletion, ctx.now.timestamp() + LATE_S)
+        due = schedule_deletion(view, intent, deletion, ctx.now.timestamp() + LATE_S)
         key_id = ""
 
         async def do(context: ActContext) -> None:
@@ -226,24 +236,26 @@ class Accounts(Folder[Account]):
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
                 raise FailedPrecondition("the account was changed concurrently: read it, then retry")
-            spare(view, intent, due)
+            cancel_deletion(view, intent, due)
             self.save(ctx, view, msgspec.structs.replace(after, private_key_id=key_id))
             if before is not None:
                 self._remove(ctx, view, before, key_only=key_only, beside=after)
 
         async def forget(view: StorageView) -> None:
-            spare(view, intent, due)
+            cancel_deletion(view, intent, due)
 
         return Response(act=Act(do=do, record=record, forget=forget))
 
-    def _make(self, asker: Asker, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline) -> str:
+    def _make(
+        self, asker: ApiContext, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline
+    ) -> str:
         steps, key_ids = list[Callable[[], Any]](), list[str]()
         if account_id:
             steps.append(partial(self._google.make_account, asker, account.project, account_id, "Holdfast", until))
         if roles:
             steps.append(partial(self._google.bind, asker, account.email, roles, until))
         if account.private_key:
-            public = certificate(account.private_key, asker.now, asker.now + _TOKEN_KEY_LIVES)
+            public = certificate(account.private_key, asker.now, asker.now + _TOKEN_KEY_LIFETIME)
             steps.append(lambda: key_ids.append(self._google.add_key(asker, account.email, public, until)))
         in_order(*steps)
         return key_ids[0] if key_ids else ""

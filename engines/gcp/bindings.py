@@ -20,7 +20,7 @@ from holdfast.proto.errors import InvalidArgument
 
 Bindings = dict[str, list[str]]
 
-_PLACES = (
+_RESOURCE_TYPES = (
     (r"(projects|folders|organizations)/[^/]+", "cloudresourcemanager", "v3", "POST"),
     (r"projects/[^/]+/serviceAccounts/[^/]+", "iam", "v1", "POST"),
     (r"projects/[^/]+/(topics|subscriptions|snapshots|schemas)/[^/]+", "pubsub", "v1", "GET"),
@@ -33,7 +33,7 @@ _BUCKET = re.compile(r"(?:b|buckets)/([^/]+)")
 
 
 @dataclass(frozen=True)
-class PolicyPlace:
+class PolicyEndpoint:
     """The API endpoint of a resource's IAM policy.
 
     read: the method, path and body that read the policy.
@@ -47,13 +47,13 @@ class PolicyPlace:
     wrapped: bool = True
 
 
-def place(resource: str) -> PolicyPlace | None:
+def policy_endpoint(resource: str) -> PolicyEndpoint | None:
     """Return the policy endpoint for a full or relative resource name, or None for an unsupported resource type.
 
     Policy version 3 is requested because earlier versions omit binding conditions, which a write would then lose.
     """
     path = re.sub(r"^(https:)?//[^/]+/(storage/v1/)?", "", resource).strip("/")
-    for pattern, service, version, method in _PLACES:
+    for pattern, service, version, method in _RESOURCE_TYPES:
         if re.fullmatch(pattern, path):
             base = f"/{version}{quoted(*path.split('/'))}"
             if service == "cloudresourcemanager":
@@ -61,11 +61,11 @@ def place(resource: str) -> PolicyPlace | None:
             else:
                 query_and_body = "?options.requestedPolicyVersion=3", {} if method == "POST" else None
             read = (method, f"{base}:getIamPolicy{query_and_body[0]}", query_and_body[1])
-            return PolicyPlace(service, read, ("POST", f"{base}:setIamPolicy"))
+            return PolicyEndpoint(service, read, ("POST", f"{base}:setIamPolicy"))
     if bucket := _BUCKET.fullmatch(path):
         base = f"/storage/v1/b{quoted(bucket[1])}/iam"
         read = ("GET", f"{base}?optionsRequestedPolicyVersion=3", None)
-        return PolicyPlace("storage", read, ("PUT", base), wrapped=False)
+        return PolicyEndpoint("storage", read, ("PUT", base), wrapped=False)
     return None
 
 
@@ -76,7 +76,7 @@ def read(text: str) -> Bindings:
         body = item.value.value
         if item.key != "resource" or len(item.labels) != 1 or not isinstance(body, Body):
             refuse(item.at, 'expected resource "..." { roles = [...] }')
-        if place(item.labels[0]) is None:
+        if policy_endpoint(item.labels[0]) is None:
             refuse(item.at, "this type of resource is not supported: see the documentation of the GCP engine")
         lists = [member.value.value for member in body.items if member.key == "roles"]
         roles = (
@@ -92,7 +92,7 @@ def read(text: str) -> Bindings:
     return bindings
 
 
-def without(text: str, other: str) -> str:
+def subtract(text: str, other: str) -> str:
     """Return the bindings that are in `text` but not in `other`, as HCL."""
     retained = {(_policy_of(resource), role) for resource, roles in read(other).items() for role in roles}
     remaining = {
@@ -108,7 +108,7 @@ def without(text: str, other: str) -> str:
 
 def _policy_of(resource: str) -> str:
     """Return a canonical identifier that is the same for all names of a resource."""
-    endpoint = place(resource)
+    endpoint = policy_endpoint(resource)
     return endpoint.write[1] if endpoint else resource
 
 
@@ -131,7 +131,7 @@ class BindingsText(Text):
         return text
 
 
-def changed(policy: Mapping[str, Any], member: str, roles: list[str], *, given: bool) -> dict[str, Any] | None:
+def update_policy(policy: Mapping[str, Any], member: str, roles: list[str], *, given: bool) -> dict[str, Any] | None:
     """Return the policy with the roles granted to the member (`given`) or revoked, or None if nothing changes.
 
     Conditional bindings are left untouched. The member's `deleted:` form is treated as the same member.

@@ -1,7 +1,7 @@
 """The GCP engine's routes, compatible with Vault's.
 
-Rolesets and static accounts are in `accounts.py`, credential generation in `secrets.py` and the API client in
-`google.py`.
+Rolesets and static accounts are in `accounts.py`, credential generation in `credential_issuer.py` and the API client in
+`client.py`.
 """
 
 from __future__ import annotations
@@ -34,26 +34,26 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.accounts import Accounts
-from holdfast.engines.gcp.google import Asker, Google
-from holdfast.engines.gcp.keys import certificate, fingerprint, is_key, new_key, read_credentials
+from holdfast.engines.gcp.client import ApiContext, GoogleClient
+from holdfast.engines.gcp.credential_issuer import CredentialIssuer
+from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
 from holdfast.engines.gcp.records import (
     CONFIG,
     DOOMED,
     IMPERSONATED,
-    KNOWN_S,
+    PROPAGATION_S,
     ROLESETS,
     STATIC,
     Config,
-    Doomed,
     Impersonated,
-    doom,
+    PendingDeletion,
+    cancel_deletion,
     load_config,
-    spare,
+    schedule_deletion,
 )
-from holdfast.engines.gcp.secrets import Secrets
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
-_ROOT_KEY_LIVES = timedelta(days=3650)
+_ROOT_KEY_LIFETIME = timedelta(days=3650)
 
 _CONFIG: Mapping[str, Field] = {
     "credentials": JsonText("The JSON key file of the engine's service account.", secret=True, default=None),
@@ -72,7 +72,7 @@ _IMPERSONATED: Mapping[str, Field] = {
     "ttl": Duration("The TTL of access tokens. Defaults to one hour.", maximum=12 * 3600),
 }
 
-_SPOKEN_FOR = Folder(IMPERSONATED, Impersonated, "account", "The name of the impersonated account.")
+_IMPERSONATED_ACCOUNTS = Folder(IMPERSONATED, Impersonated, "account", "The name of the impersonated account.")
 
 
 class GcpEngine:
@@ -82,11 +82,11 @@ class GcpEngine:
     help = "Dynamic Google Cloud service account keys and access tokens, compatible with Vault's GCP engine."
     period_s = 10
 
-    def __init__(self, google: Google | None = None, make_key: Callable[[], str] = new_key) -> None:
-        self._google = google or Google()
+    def __init__(self, google: GoogleClient | None = None, make_key: Callable[[], str] = new_key) -> None:
+        self._google = google or GoogleClient()
         self._new_key = make_key
         self._threads = Threads("gcp")
-        self._secrets = Secrets(self._google, self._threads, make_key)
+        self._secrets = CredentialIssuer(self._google, self._threads, make_key)
         self._accounts = [
             Accounts(folder, self._google, self._threads, self._secrets, make_key) for folder in (ROLESETS, STATIC)
         ]
@@ -116,18 +116,18 @@ class GcpEngine:
                 "Rotates the engine's own service account key.",
             ),
             *(path for accounts in self._accounts for path in accounts.paths()),
-            *_SPOKEN_FOR.record_paths(
+            *_IMPERSONATED_ACCOUNTS.record_paths(
                 OperationSpec(self.write_impersonated, "Create or update the impersonated account.", _IMPERSONATED),
                 "A service account that the engine impersonates.",
                 several="The names of the impersonated accounts.",
                 deletion="Delete the entry, but not the service account.",
             ),
-            _SPOKEN_FOR.list_path(f"{IMPERSONATED}s", "The names of the impersonated accounts."),
+            _IMPERSONATED_ACCOUNTS.list_path(f"{IMPERSONATED}s", "The names of the impersonated accounts."),
             PathSpec(
                 f"{IMPERSONATED}/{{name}}/token",
                 {Operation.READ: token, Operation.UPDATE: token},
                 "Generates access tokens for an impersonated account.",
-                captures=_SPOKEN_FOR.captures,
+                captures=_IMPERSONATED_ACCOUNTS.captures,
             ),
         )
 
@@ -153,7 +153,7 @@ class GcpEngine:
         before = await find(view, CONFIG, Config)
         if text := parameters.pop("credentials", ""):
             parameters |= {"credentials": read_credentials(text, "credentials"), "previous": None}
-            if not await ctx.compute(is_key, parameters["credentials"].private_key):
+            if not await ctx.compute(is_rsa_key, parameters["credentials"].private_key):
                 raise InvalidArgument(
                     "credentials contains no RSA key: send the unmodified JSON key file", field="credentials"
                 )
@@ -173,7 +173,7 @@ class GcpEngine:
         auth, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
         email = config.credentials.client_email
         intent, before = ctx.random_bytes(12).hex(), ctx.random_bytes(12).hex()
-        due = doom(view, intent, Doomed(email=email, key=fingerprint(private_key)), now + LATE_S)
+        due = schedule_deletion(view, intent, PendingDeletion(email=email, key=fingerprint(private_key)), now + LATE_S)
         key_id = ""
 
         async def do(context: ActContext) -> None:
@@ -185,17 +185,23 @@ class GcpEngine:
             if stored is None or stored.credentials != old:
                 raise FailedPrecondition("the credentials were changed during the rotation, and that change was kept")
             changed = msgspec.structs.replace(old, private_key=private_key, private_key_id=key_id)
-            save(view, CONFIG, msgspec.structs.replace(stored, credentials=changed, previous=old, known=now + KNOWN_S))
-            spare(view, intent, due)
-            doom(view, before, Doomed(email=email, key=fingerprint(old.private_key)), now + 2 * KNOWN_S)
+            save(
+                view,
+                CONFIG,
+                msgspec.structs.replace(stored, credentials=changed, previous=old, known=now + PROPAGATION_S),
+            )
+            cancel_deletion(view, intent, due)
+            schedule_deletion(
+                view, before, PendingDeletion(email=email, key=fingerprint(old.private_key)), now + 2 * PROPAGATION_S
+            )
 
         async def forget(view: StorageView) -> None:
-            spare(view, intent, due)
+            cancel_deletion(view, intent, due)
 
         return Response(act=Act(do=do, record=record, forget=forget))
 
-    def _add_key(self, asker: Asker, email: str, private_key: str, until: Deadline) -> str:
-        public = certificate(private_key, asker.now, asker.now + _ROOT_KEY_LIVES)
+    def _add_key(self, asker: ApiContext, email: str, private_key: str, until: Deadline) -> str:
+        public = certificate(private_key, asker.now, asker.now + _ROOT_KEY_LIFETIME)
         return self._google.add_key(asker, email, public, until)
 
     # --- impersonated accounts
@@ -203,7 +209,7 @@ class GcpEngine:
     async def write_impersonated(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update an impersonated account. Omitted parameters keep their values."""
         parameters = {key: value for key, value in ctx.data.items() if value}
-        before = await _SPOKEN_FOR.find(ctx, view)
+        before = await _IMPERSONATED_ACCOUNTS.find(ctx, view)
         email = before.service_account_email if before else parameters.get("service_account_email")
         if not email or parameters.get("service_account_email", email) != email:
             raise InvalidArgument(
@@ -211,12 +217,12 @@ class GcpEngine:
             )
         if before is None:
             before = Impersonated(service_account_email=email)
-        _SPOKEN_FOR.save(ctx, view, msgspec.structs.replace(before, **parameters))
+        _IMPERSONATED_ACCOUNTS.save(ctx, view, msgspec.structs.replace(before, **parameters))
         return Response()
 
     async def impersonated_token(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate an access token for an impersonated account."""
-        return await self._secrets.impersonated(ctx, view, await _SPOKEN_FOR.load(ctx, view))
+        return await self._secrets.impersonated(ctx, view, await _IMPERSONATED_ACCOUNTS.load(ctx, view))
 
     # --- revocation and cleanup
 
@@ -229,7 +235,7 @@ class GcpEngine:
         return await do_first_due(context, view, {DOOMED: self._remove_doomed})
 
     async def _remove_doomed(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        deletion = await find(view, f"{DOOMED}/{name}", Doomed)
+        deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
         if deletion is None:
             return
 
@@ -240,7 +246,7 @@ class GcpEngine:
         if await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):
             view.delete(f"{DOOMED}/{name}")
 
-    def _remove(self, asker: Asker, doomed: Doomed, until: Deadline) -> None:
+    def _remove(self, asker: ApiContext, doomed: PendingDeletion, until: Deadline) -> None:
         if doomed.key and not doomed.whole:
             self._google.remove_key(asker, doomed.email, doomed.key, until)
         if doomed.whole:

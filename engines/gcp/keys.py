@@ -68,7 +68,7 @@ def read_credentials(text: str, field: str) -> Credentials:
         ) from None
 
 
-def is_key(pem: str) -> bool:
+def is_rsa_key(pem: str) -> bool:
     """Return whether untrusted PEM is a valid RSA private key. Takes tens of milliseconds."""
     try:
         return isinstance(private_keys.read(pem.encode()), RSAPrivateKey)
@@ -87,13 +87,13 @@ def fingerprint(pem: str) -> str:
     try:
         public = load_pem_public_key(pem.encode())
     except ValueError:
-        public = _private(pem).public_key()
+        public = _load_private_key(pem).public_key()
     return hashlib.sha256(public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
 
 
 def certificate(private_key: str, now: datetime, ends: datetime) -> x509.Certificate:
     """Build the self-signed certificate to upload. The key expires with it, even if it is never revoked."""
-    key = _private(private_key)
+    key = _load_private_key(private_key)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "holdfast")])
     return (
         x509.CertificateBuilder()
@@ -125,7 +125,7 @@ def project_of(email: str) -> str:
 def key_file(kind: str, credentials: Credentials, made: x509.Certificate) -> str:
     """Return the base64-encoded key file for the client, as JSON or PKCS #12."""
     if kind == PKCS12_FILE:
-        key = _private(credentials.private_key)
+        key = _load_private_key(credentials.private_key)
         encryption = BestAvailableEncryption(_PKCS12_PASSWORD)
         return base64.b64encode(serialize_key_and_certificates(b"privatekey", key, made, None, encryption)).decode()
     document = {"type": "service_account", **msgspec.to_builtins(credentials), "universe_domain": "googleapis.com"}
@@ -144,11 +144,11 @@ def grant(credentials: Credentials, scopes: tuple[str, ...], now: datetime) -> d
     key_id = {"kid": credentials.private_key_id} if credentials.private_key_id else None
     return {
         "grant_type": _GRANT,
-        "assertion": jwt.encode(claims, _private(credentials.private_key), "RS256", headers=key_id),
+        "assertion": jwt.encode(claims, _load_private_key(credentials.private_key), "RS256", headers=key_id),
     }
 
 
-def _private(pem: str) -> RSAPrivateKey:
+def _load_private_key(pem: str) -> RSAPrivateKey:
     """Load a private key that has already been validated."""
     key = load_pem_private_key(pem.encode(), None, unsafe_skip_rsa_key_validation=True)
     assert isinstance(key, RSAPrivateKey), "see `is_key`"

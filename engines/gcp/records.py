@@ -4,7 +4,7 @@ config/root                   the engine's credentials (`Config`)
 roleset/<name>                a service account that the engine created (`Account`)
 static-account/<name>         an existing service account (`Account`)
 impersonated-account/<name>   a service account that the engine impersonates (`Impersonated`)
-doomed/<id>                   resources scheduled for deletion (`Doomed`)
+doomed/<id>                   resources scheduled for deletion (`PendingDeletion`)
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
 
@@ -17,7 +17,7 @@ import msgspec
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.gcp.google import ENDPOINT, EVERYTHING, Asker
+from holdfast.engines.gcp.client import DEFAULT_SCOPES, ENDPOINT, ApiContext
 from holdfast.engines.gcp.keys import Credentials
 from holdfast.proto.errors import FailedPrecondition
 
@@ -31,7 +31,7 @@ CONFIG, ROLESETS, STATIC, IMPERSONATED, DOOMED = (
 
 TOKEN, KEY = "access_token", "service_account_key"
 
-KNOWN_S = 60
+PROPAGATION_S = 60
 """The time allowed for a new key to propagate within Google Cloud, in seconds."""
 
 
@@ -50,10 +50,10 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     previous: Credentials | None = None
     known: float = 0
 
-    def asker(self, now: datetime) -> Asker:
+    def asker(self, now: datetime) -> ApiContext:
         """Return the credentials and endpoint to use at this time."""
         credentials = self.previous if self.previous is not None and now.timestamp() < self.known else self.credentials
-        return Asker(credentials=credentials, endpoint=self.endpoint, now=now)
+        return ApiContext(credentials=credentials, endpoint=self.endpoint, now=now)
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,7 +64,7 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     project: str = ""
     secret_type: str = TOKEN
     bindings: str = ""
-    token_scopes: tuple[str, ...] = EVERYTHING
+    token_scopes: tuple[str, ...] = DEFAULT_SCOPES
     private_key: str = ""
     private_key_id: str = ""
 
@@ -77,11 +77,11 @@ class Impersonated(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     service_account_email: str
-    token_scopes: tuple[str, ...] = EVERYTHING
+    token_scopes: tuple[str, ...] = DEFAULT_SCOPES
     ttl: int = 3600
 
 
-class Doomed(msgspec.Struct, frozen=True, kw_only=True):
+class PendingDeletion(msgspec.Struct, frozen=True, kw_only=True):
     """A scheduled deletion of an account's `bindings`, its key with the fingerprint `key`, or the `whole` account."""
 
     format: int = 1
@@ -91,7 +91,7 @@ class Doomed(msgspec.Struct, frozen=True, kw_only=True):
     whole: bool = False
 
 
-def doom(view: StorageView, name: str, doomed: Doomed, at: float) -> str:
+def schedule_deletion(view: StorageView, name: str, doomed: PendingDeletion, at: float) -> str:
     """Schedule a deletion for the Unix time `at`. Return its path in the due index, which is needed to cancel it."""
     due = due_at(at, DOOMED, name)
     save(view, f"{DOOMED}/{name}", doomed)
@@ -99,7 +99,7 @@ def doom(view: StorageView, name: str, doomed: Doomed, at: float) -> str:
     return due
 
 
-def spare(view: StorageView, name: str, due: str) -> None:
+def cancel_deletion(view: StorageView, name: str, due: str) -> None:
     """Cancel a scheduled deletion."""
     view.delete(f"{DOOMED}/{name}")
     view.delete(due)

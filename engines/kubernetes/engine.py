@@ -1,4 +1,4 @@
-"""The Kubernetes engine's routes, compatible with Vault's. The API client is in `cluster.py`. Stored records:
+"""The Kubernetes engine's routes, compatible with Vault's. The API client is in `client.py`. Stored records:
 
 config         the API server and the engine's token (`Config`)
 roles/<name>   the service accounts for which tokens are issued (`Role`)
@@ -35,8 +35,8 @@ from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.kubernetes.cluster import CLUSTER_ROLE, ROLE, Account, Cluster, Config, traces
-from holdfast.engines.kubernetes.manifests import Rules, Selector, rules_of
+from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
+from holdfast.engines.kubernetes.manifests import Rules, Selector, parse_rules
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CONFIG = "config"
@@ -130,8 +130,8 @@ class KubernetesEngine:
     type = "kubernetes"
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
 
-    def __init__(self, cluster: Cluster | None = None) -> None:
-        self._cluster = cluster or Cluster()
+    def __init__(self, cluster: KubernetesClient | None = None) -> None:
+        self._cluster = cluster or KubernetesClient()
         self._threads = Threads("kubernetes")
 
     def paths(self) -> Sequence[PathSpec]:
@@ -283,7 +283,7 @@ class KubernetesEngine:
                 ttl_s=ttl_s,
                 max_ttl_s=role.token_max_ttl,
                 renewable=False,
-                private={"account": msgspec.to_builtins(traces(account))} if account.role else {},
+                private={"account": msgspec.to_builtins(for_revocation(account))} if account.role else {},
             ),
             act=Act(do=make),
             warnings=("the token's TTL was reduced to token_max_ttl",) if capped else (),
@@ -302,7 +302,7 @@ class KubernetesEngine:
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
         generated = usernames.generate(role.name_template or TEMPLATE, template_data, length_max=63)
         name = re.sub("[^a-z0-9.-]", "-", generated.lower()).strip(".-")
-        rules = tuple(rules_of(role.generated_role_rules)) if role.generated_role_rules else ()
+        rules = tuple(parse_rules(role.generated_role_rules)) if role.generated_role_rules else ()
         return Account(
             namespace=namespace,
             name=name,

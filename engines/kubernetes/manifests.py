@@ -19,7 +19,7 @@ _OPERATORS = {
 }
 
 
-def parsed(text: str) -> Any:
+def parse_document(text: str) -> Any:
     """Parse JSON or YAML, returning None if it is invalid. YAML aliases are rejected: a few can expand to gigabytes."""
     try:
         if any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(text, yaml.SafeLoader)):
@@ -39,7 +39,7 @@ class Rules(Text):
     def read(self, value: Any, name: str) -> Any:
         """Validate the string and return it unchanged."""
         text = super().read(value, name)
-        if text and not rules_of(text):
+        if text and not parse_rules(text):
             raise InvalidArgument(
                 f'{name} must be {{"rules": [...]}}, as in a Kubernetes Role',
                 field=name,
@@ -47,9 +47,9 @@ class Rules(Text):
         return text
 
 
-def rules_of(text: str) -> list[dict[str, Any]]:
+def parse_rules(text: str) -> list[dict[str, Any]]:
     """Return the RBAC rules in the document, or an empty list if they are missing or invalid."""
-    document = parsed(text)
+    document = parse_document(text)
     rules = document.get("rules") if isinstance(document, dict) else None
     valid = isinstance(rules, list) and all(isinstance(rule, dict) and rule.get("verbs") for rule in rules)
     return rules if valid and rules else []
@@ -66,7 +66,7 @@ class Selector(Text):
         """Validate the string and return it unchanged."""
         text = super().read(value, name)
         try:
-            _ = text and selects(text, {})
+            _ = text and matches_selector(text, {})
         except (ValueError, TypeError, KeyError, AttributeError):
             raise InvalidArgument(
                 f'{name} must be a label selector such as {{"matchLabels": {{"tier": "web"}}}}', field=name
@@ -74,9 +74,9 @@ class Selector(Text):
         return text
 
 
-def selects(text: str, labels: Mapping[str, str]) -> bool:
+def matches_selector(text: str, labels: Mapping[str, str]) -> bool:
     """Return whether the labels match the selector. Raises ValueError or a similar error for an invalid selector."""
-    selector = parsed(text)
+    selector = parse_document(text)
     if not isinstance(selector, dict) or not selector or selector.keys() - {"matchLabels", "matchExpressions"}:
         raise ValueError("no selector")
     matches = [labels.get(name) == value for name, value in (selector.get("matchLabels") or {}).items()]

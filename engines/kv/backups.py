@@ -14,11 +14,11 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     encrypt_backup,
 )
 from holdfast.engines.kv.details import all_details
-from holdfast.engines.kv.records import DELETED, body_of, load_to_change, not_found, remove, secret_of
+from holdfast.engines.kv.records import DELETED, decode_secret, load_for_update, not_found, remove, version_data_key
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
-_SEALED_UNDER = "backup-key"
+_BACKUP_KEY_PATH = "backup-key"
 _KIND = "secret"
 
 RESTORE = {
@@ -45,21 +45,21 @@ class _Backup(msgspec.Struct, frozen=True, kw_only=True):
 
 async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an encrypted backup of the secret and all its versions."""
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is None:
         raise not_found()
-    data = {number: await view.get(body_of(secret, number)) for number in secret.stored_versions()}
+    data = {number: await view.get(version_data_key(secret, number)) for number in secret.stored_versions()}
     stored = {number: body for number, body in data.items() if body is not None}
     policy = await view.get(f"policy/{secret.id}") if secret.guarded else None
     plaintext = _Backup(path=ctx.fields["path"], secret=secret.encode(), data=stored, policy=policy or b"")
     content = msgspec.msgpack.encode(plaintext)
-    backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
+    backup = await encrypt_backup(ctx, view, _BACKUP_KEY_PATH, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     """Recreate a secret from a backup, at its original path and with its original version ids."""
-    content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
+    content = await decrypt_backup(view, _BACKUP_KEY_PATH, _KIND, ctx.data["backup"])
     try:
         backup = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
@@ -67,7 +67,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
             "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
         ) from None
     await check_may_create(ctx, f"data/{backup.path}")
-    existing = secret_of(await view.get(f"meta/{backup.path}"))
+    existing = decode_secret(await view.get(f"meta/{backup.path}"))
     if existing is not None and existing.gone(ctx.now):
         remove(view, backup.path, existing)
     elif existing is not None:
@@ -75,11 +75,11 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
             "a secret already exists at the backup's path: delete and purge it first",
             details=DELETED if existing.deleted else None,
         )
-    secret = secret_of(backup.secret)
+    secret = decode_secret(backup.secret)
     assert isinstance(secret, Secret)
     view.put(f"meta/{backup.path}", backup.secret)
     if backup.policy:
         view.put(f"policy/{secret.id}", backup.policy)
     for number, body in backup.data.items():
-        view.put(body_of(secret, number), body)
+        view.put(version_data_key(secret, number), body)
     return Response(data={"path": backup.path, **all_details(secret)})

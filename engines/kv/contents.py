@@ -44,7 +44,7 @@ class Content:
         if self.form is Form.BYTES:
             return {VALUE_BASE64: base64.b64encode(self.stored).decode()}
         if self.form is Form.TEXT:
-            return _object_in(self.stored)
+            return _parse_or_wrap(self.stored)
         parsed: dict[str, Any] = loads(self.stored)
         return parsed
 
@@ -55,11 +55,11 @@ class Content:
         if self.form is Form.OBJECT and self.stored.startswith((b'{"value":"', b'{"value_base64":"')):
             (name, value), *others = loads(self.stored).items()
             if not others:
-                return _bytes_in(value) if name == VALUE_BASE64 else str(value)
+                return _decode_base64_or_keep(value) if name == VALUE_BASE64 else str(value)
         return self.stored.decode()
 
 
-def _object_in(text: bytes) -> dict[str, Any]:
+def _parse_or_wrap(text: bytes) -> dict[str, Any]:
     if text.lstrip().startswith(b"{"):
         try:
             return parse_object(text)
@@ -68,14 +68,14 @@ def _object_in(text: bytes) -> dict[str, Any]:
     return {VALUE: text.decode()}
 
 
-def _bytes_in(value: str) -> str | bytes:
+def _decode_base64_or_keep(value: str) -> str | bytes:
     try:
         return base64.b64decode(value, validate=True)
     except (ValueError, binascii.Error):
         return value
 
 
-async def content_of(ctx: HandlerContext) -> Content:
+async def content_from_request(ctx: HandlerContext) -> Content:
     """Return the data to write. Raise InvalidArgument unless exactly one of `data`, `text` and `binary` is set."""
     data = ctx.data
     parameters = [name for name in ("data", "text", "binary") if data[name] is not None]

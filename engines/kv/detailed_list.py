@@ -8,15 +8,15 @@ from typing import Any
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.names import paced, read_page, select_page
-from holdfast.engines.kv.accesses import last
 from holdfast.engines.kv.details import details_in_list
+from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.listing import Lister
-from holdfast.engines.kv.records import secret_of
-from holdfast.engines.kv.rotation import shown_rotation
+from holdfast.engines.kv.records import decode_secret
+from holdfast.engines.kv.rotation import rotation_status
 from holdfast.engines.kv.secret import Secret
 
-SHOWN_MAX = 100
-LOOKED_AT_MAX = 1000
+PAGE_SIZE_MAX = 100
+SCANNED_MAX = 1000
 """How many secrets a page in storage order returns, and how many it examines."""
 
 
@@ -40,14 +40,17 @@ class DetailedLister(Lister):
         secrets: list[dict[str, Any]] = []
         async for name in paced(names):
             if (secret := await _load(ctx, view, name)) is not None:
-                status = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
+                status = {
+                    "rotation": await rotation_status(ctx, view, secret),
+                    "accessed": await last_access_date(view, secret),
+                }
                 secrets.append({"name": name, **details_in_list(secret), **status})
         return Response(data={"keys": [secret["name"] for secret in secrets], "secrets": secrets, "next": cursor})
 
     async def _bounded_page(self, ctx: HandlerContext, view: StorageView) -> tuple[list[str], str]:
         """Return a page in storage order and its cursor. As in AWS and Azure, the page may be short or empty."""
-        limit = min(ctx.data["limit"], SHOWN_MAX)
-        candidates = await read_page(self.names(ctx, view, ctx.data["after"] or ""), LOOKED_AT_MAX)
+        limit = min(ctx.data["limit"], PAGE_SIZE_MAX)
+        candidates = await read_page(self.names(ctx, view, ctx.data["after"] or ""), SCANNED_MAX)
         names: list[str] = []
         async for name in paced(candidates.keys):
             if len(names) == limit:
@@ -75,4 +78,4 @@ def _path(ctx: HandlerContext, name: str) -> str:
 
 
 async def _load(ctx: HandlerContext, view: StorageView, name: str) -> Secret | None:
-    return secret_of(await view.get(f"meta/{_path(ctx, name)}"))
+    return decode_secret(await view.get(f"meta/{_path(ctx, name)}"))

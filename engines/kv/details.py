@@ -9,7 +9,7 @@ from typing import Any
 from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.times import go_duration, rfc3339
-from holdfast.engines.kv import accesses
+from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.records import DELETED, load, not_found, read_content
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import PENDING
@@ -17,7 +17,7 @@ from holdfast.engines.kv.versions import hex_id_of, id_of
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 
-def chosen(data: dict[str, Any], secret: Secret) -> int:
+def select_version(data: dict[str, Any], secret: Secret) -> int:
     """Return the number of the version selected by `version`, `version_id` or `stage`, by default the current version.
 
     Raise NotFound if it does not exist, and FailedPrecondition if the parameters select different versions.
@@ -105,11 +105,11 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     if secret.deleted is not None:
         raise FailedPrecondition("the secret is deleted: recover it to read it", details=DELETED)
-    number = chosen(dict(ctx.data), secret)
+    number = select_version(dict(ctx.data), secret)
     if not secret.readable(number, ctx.now):
         raise NotFound("this version is deleted or destroyed")
     if ctx.data["accessed"]:
-        await accesses.note(view, secret, ctx.now)
+        await accesses.record_access(view, secret, ctx.now)
     content = await read_content(ctx, view, secret, number)
     value = await json_worker.parse(content.stored, content.as_text)
     data = {"text": value} if isinstance(value, str) else {"binary": base64.b64encode(value).decode()}

@@ -22,8 +22,10 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
+from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
+from holdfast.engines.kv.database_rotation import Databases
 from holdfast.engines.kv.detailed_list import DetailedLister
-from holdfast.engines.kv.details import chosen, read_with_details
+from holdfast.engines.kv.details import read_with_details, select_version
 from holdfast.engines.kv.fields import (
     ATTRIBUTES,
     DELETION,
@@ -37,8 +39,8 @@ from holdfast.engines.kv.fields import (
     SETTINGS_PATCH,
     STAGES,
     SUBKEYS,
+    VERSION_SELECTOR,
     VERSIONS,
-    WHICH,
     WRITE,
 )
 from holdfast.engines.kv.importing import IMPORT, IMPORT_ALL, import_secrets, import_versions
@@ -50,18 +52,17 @@ from holdfast.engines.kv.metadata import (
     write_config,
     write_metadata,
 )
-from holdfast.engines.kv.plain import PlainEngine
 from holdfast.engines.kv.random_password import RULES, random_password
 from holdfast.engines.kv.records import (
+    decode_secret,
     drop,
     load,
-    load_to_change,
+    load_for_update,
+    metadata_key,
     not_found,
     read_as_stored,
     read_settings,
     read_version,
-    record_of,
-    secret_of,
     store,
 )
 from holdfast.engines.kv.recovery import (
@@ -71,16 +72,15 @@ from holdfast.engines.kv.recovery import (
     purge_due,
     purge_secret,
     recover_secret,
-    tells_recovery,
+    with_recovery_info,
 )
 from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.rotating import rotate_due
-from holdfast.engines.kv.rotating_databases import Databases
 from holdfast.engines.kv.rotation_paths import ROTATION_PATHS
 from holdfast.engines.kv.secret import Secret
-from holdfast.engines.kv.writing import patch_data, write_attributes, write_data, write_stages
+from holdfast.engines.kv.unversioned import UnversionedEngine
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 PLAIN, VERSIONED = "1", "2"
@@ -89,7 +89,7 @@ PLAIN, VERSIONED = "1", "2"
 VERSIONED_SECRETS = "versioned secrets"
 """The value of `PathSpec.serves` for this engine's paths."""
 
-_NOTHING = Response()
+_EMPTY_RESPONSE = Response()
 
 
 class KvEngine:
@@ -134,7 +134,7 @@ class KvEngine:
         return _PLAIN_ENGINE if _version_of(options) == PLAIN else self
 
 
-_PLAIN_ENGINE = PlainEngine()
+_PLAIN_ENGINE = UnversionedEngine()
 
 
 def _version_of(options: Mapping[str, str]) -> str:
@@ -145,12 +145,12 @@ async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a version's data and metadata. The data is None if the version is deleted or destroyed."""
     if ctx.data["details"]:
         return await _READ_WITH_DETAILS(ctx, view)
-    cached = await view.parsed(record_of(ctx), _Known)
+    cached = await view.parsed(metadata_key(ctx), _CachedSecret)
     secret, number = _version_of_secret(cached.secret, ctx)
     if secret.guarded:
         await check_policy(ctx, view, secret)
     if ctx.data["version_id"] or ctx.data["stage"]:
-        number = chosen(dict(ctx.data), secret)
+        number = select_version(dict(ctx.data), secret)
     readable = secret.readable(number, ctx.now)
     data: object = None
     stored = None
@@ -163,57 +163,57 @@ async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data={"data": data, "metadata": dict(metadata)}, derived=derived, stored=stored)
 
 
-class _Known:
+class _CachedSecret:
     """A cache entry: a secret's parsed metadata, and values derived from its responses by (version, readable)."""
 
     __slots__ = ("derived", "secret")
 
     def __init__(self, record: bytes | None) -> None:
-        self.secret = secret_of(record)
+        self.secret = decode_secret(record)
         self.derived: dict[tuple[int, bool], dict[Any, Any]] = {}
 
 
 async def delete_latest(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete the current version, if there is one."""
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is not None:
         store(ctx, view, secret, secret.with_deleted([secret.current], ctx.now))
-    return _NOTHING
+    return _EMPTY_RESPONSE
 
 
 async def delete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete versions."""
     numbers = ctx.data["versions"]
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is not None:
         store(ctx, view, secret, secret.with_deleted(numbers, ctx.now))
-    return _NOTHING
+    return _EMPTY_RESPONSE
 
 
 async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     """Restore soft-deleted versions."""
     numbers = ctx.data["versions"]
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is not None:
         store(ctx, view, secret, secret.with_undeleted(numbers, ctx.now, await read_settings(view)))
-    return _NOTHING
+    return _EMPTY_RESPONSE
 
 
 async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
     """Permanently remove the data of versions."""
     numbers = ctx.data["versions"]
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is not None:
         await check_unprotected(view)
         changed, destroyed = secret.with_destroyed(numbers)
         store(ctx, view, secret, changed)
         drop(view, secret, destroyed)
-    return _NOTHING
+    return _EMPTY_RESPONSE
 
 
 async def read_subkeys(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the keys in a version's data, without their values."""
-    secret, number = await _version_asked_for(ctx, view)
+    secret, number = await _load_requested_version(ctx, view)
     names = None
     if secret.readable(number, ctx.now):
         data = await read_version(ctx, view, secret, number)
@@ -223,10 +223,10 @@ async def read_subkeys(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def secret_exists(ctx: HandlerContext, view: StorageView) -> bool:
     """Return whether the secret exists, even if all its versions are deleted."""
-    return await view.get(record_of(ctx)) is not None
+    return await view.get(metadata_key(ctx)) is not None
 
 
-async def _version_asked_for(ctx: HandlerContext, view: StorageView) -> tuple[Secret, int]:
+async def _load_requested_version(ctx: HandlerContext, view: StorageView) -> tuple[Secret, int]:
     return _version_of_secret(await load(ctx, view), ctx)
 
 
@@ -239,11 +239,11 @@ def _version_of_secret(secret: Secret | None, ctx: HandlerContext) -> tuple[Secr
     return secret, wanted or secret.current
 
 
-_READ_WITH_DETAILS = tells_recovery(read_with_details)
+_READ_WITH_DETAILS = with_recovery_info(read_with_details)
 
 _PATH = {"path": "The path of the secret, relative to the mount."}
 
-_PUT_DATA = OperationSpec(tells_recovery(write_data), "Write a new version of a secret.", WRITE)
+_PUT_DATA = OperationSpec(with_recovery_info(write_data), "Write a new version of a secret.", WRITE)
 _PUT_METADATA = OperationSpec(write_metadata, "Update a secret's metadata.", METADATA)
 _PUT_CONFIG = OperationSpec(write_config, "Update the mount's configuration.", MOUNT_SETTINGS)
 
@@ -325,16 +325,16 @@ _PATHS: tuple[PathSpec, ...] = (
         "metadata/{path...}",
         {
             Operation.READ: OperationSpec(
-                tells_recovery(read_metadata), "Read the metadata of a secret and its versions.", DETAILED
+                with_recovery_info(read_metadata), "Read the metadata of a secret and its versions.", DETAILED
             ),
             Operation.CREATE: _PUT_METADATA,
             Operation.UPDATE: _PUT_METADATA,
             Operation.PATCH: OperationSpec(patch_metadata, "Update part of a secret's metadata.", SETTINGS_PATCH),
             Operation.LIST: OperationSpec(
-                tells_recovery(DetailedLister("data/", "metadata/")), "List the keys under a path.", DETAILED_PAGE
+                with_recovery_info(DetailedLister("data/", "metadata/")), "List the keys under a path.", DETAILED_PAGE
             ),
             Operation.DELETE: OperationSpec(
-                tells_recovery(delete_secret), "Delete a secret with all its versions.", DELETION
+                with_recovery_info(delete_secret), "Delete a secret with all its versions.", DELETION
             ),
         },
         "The metadata of a secret, and the list of secrets.",
@@ -343,7 +343,7 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "recover/{path...}",
-        {Operation.UPDATE: OperationSpec(tells_recovery(recover_secret), "Recover a deleted secret.")},
+        {Operation.UPDATE: OperationSpec(with_recovery_info(recover_secret), "Recover a deleted secret.")},
         "Recovers a deleted secret within its recovery window.",
         captures=_PATH,
     ),
@@ -367,7 +367,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "restore",
         {
             Operation.UPDATE: OperationSpec(
-                tells_recovery(restore), "Restore a secret from a backup to its original path.", RESTORE
+                with_recovery_info(restore), "Restore a secret from a backup to its original path.", RESTORE
             )
         },
         "Restores a secret that no longer exists from a backup.",
@@ -387,7 +387,9 @@ _PATHS: tuple[PathSpec, ...] = (
         "attributes/{path...}",
         {
             Operation.UPDATE: OperationSpec(
-                tells_recovery(write_attributes), "Update the attributes of a version.", {**WHICH, **ATTRIBUTES}
+                with_recovery_info(write_attributes),
+                "Update the attributes of a version.",
+                {**VERSION_SELECTOR, **ATTRIBUTES},
             )
         },
         "The attributes of a version: whether it is enabled, its validity period, content type and tags.",

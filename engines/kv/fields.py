@@ -37,7 +37,7 @@ class CustomMetadata(Metadata):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Moment(Text):
+class Timestamp(Text):
     """An RFC 3339 timestamp. Defaults to None."""
 
     default: Any = None
@@ -71,7 +71,7 @@ CUSTOM_METADATA = CustomMetadata("Up to 64 key-value pairs of strings. Replaces 
 
 TAGS = Tags("Up to 50 key-value pairs of strings. They apply to this version only.", count_max=50)
 
-WHICH: Mapping[str, Field] = {
+VERSION_SELECTOR: Mapping[str, Field] = {
     "version": Integer("The version number. If omitted or 0, the current version.", default=0),
     "version_id": Text("Select the version with this id.", bytes_max=64),
     "stage": Text("Select the version with this stage label.", bytes_max=256),
@@ -80,7 +80,7 @@ WHICH: Mapping[str, Field] = {
 DETAILS = Boolean("Return all metadata, and a version's data as a string or bytes.", default=False)
 
 READ: Mapping[str, Field] = {
-    **WHICH,
+    **VERSION_SELECTOR,
     "details": DETAILS,
     "accessed": Boolean("With `details`: record today as the secret's last access date.", default=False),
 }
@@ -165,8 +165,8 @@ PATCH: Mapping[str, Field] = {
 
 ATTRIBUTES: Mapping[str, Field] = {
     "enabled": Boolean("Whether the version can be read."),
-    "not_before": Moment("The time from which clients should use the version."),
-    "expires": Moment("The time after which clients should stop using the version."),
+    "not_before": Timestamp("The time from which clients should use the version."),
+    "expires": Timestamp("The time after which clients should stop using the version."),
     "content_type": Text("A label for the type of the data, such as a media type.", default=None, bytes_max=255),
     "tags": TAGS,
 }
@@ -254,7 +254,7 @@ MOUNT_SETTINGS: Mapping[str, Field] = {
 }
 
 
-def patched(data: Mapping[str, Any], secret: Secret) -> dict[str, str] | None:
+def merge_custom_metadata(data: Mapping[str, Any], secret: Secret) -> dict[str, str] | None:
     """Return the secret's custom metadata after a merge patch (RFC 7396), or None if the request has no patch.
 
     Raise InvalidArgument for invalid keys or values, or too many keys.

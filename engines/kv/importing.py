@@ -13,10 +13,10 @@ import msgspec
 from holdfast.common.json_codec import encode
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Response, StorageView, Text
 from holdfast.core.plugin.forms import Objects
-from holdfast.engines.kv.fields import SETTINGS, Moment, settings
-from holdfast.engines.kv.records import body_of, drop, load_to_change, new_secret, read_settings, store
+from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
+from holdfast.engines.kv.records import drop, load_for_update, new_secret, read_settings, store, version_data_key
 from holdfast.engines.kv.responses import version_metadata
-from holdfast.engines.kv.sealing import sealed
+from holdfast.engines.kv.transit_encryption import transit_encrypt
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument
 
@@ -25,7 +25,7 @@ VERSION_NUMBER_MAX = 2**31 - 1
 SECRETS_MAX = 500
 """The maximum number of secrets in one request."""
 
-_IN_A_TURN = 20
+_YIELD_EVERY = 20
 """How many secrets to import before yielding to the event loop: a few milliseconds of work."""
 
 IMPORT: Mapping[str, Field] = {
@@ -39,13 +39,13 @@ IMPORT: Mapping[str, Field] = {
                 minimum=1,
                 maximum=VERSION_NUMBER_MAX,
             ),
-            "created_time": Moment("When the version was written. Defaults to now."),
-            "deletion_time": Moment("When the version was or will be deleted."),
+            "created_time": Timestamp("When the version was written. Defaults to now."),
+            "deletion_time": Timestamp("When the version was or will be deleted."),
             "destroyed": Boolean("Whether the version's data was permanently destroyed.", default=False),
             "data": Object("The version's data. Omit it for a destroyed version.", secret=True),
         },
     ),
-    "created_time": Moment("When the secret was created. Used only if the secret does not exist yet."),
+    "created_time": Timestamp("When the secret was created. Used only if the secret does not exist yet."),
     **SETTINGS,
 }
 
@@ -70,7 +70,7 @@ async def import_secrets(ctx: HandlerContext, view: StorageView) -> Response:
         except HoldfastError as error:
             error.details = {**error.details, "secret": str(index)}
             raise
-        if not index % _IN_A_TURN:
+        if not index % _YIELD_EVERY:
             await asyncio.sleep(0)
     return Response(data={"imported": len(ctx.data["secrets"])})
 
@@ -81,7 +81,7 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
     Settings are applied first, so that the source's `max_versions` governs retention. Raise Conflict if a version
     number does not directly follow the newest version.
     """
-    before, mount = await load_to_change(ctx, view), await read_settings(view)
+    before, mount = await load_for_update(ctx, view), await read_settings(view)
     secret = before or new_secret(ctx, ctx.data["created_time"] or ctx.data["versions"][0]["created_time"])
     secret = secret.with_settings(**settings(ctx.data, SETTINGS))
     for entry in ctx.data["versions"]:
@@ -97,7 +97,10 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
         version = Version(entry["created_time"] or ctx.now, entry["deletion_time"], entry["destroyed"], key=secret.key)
         secret, dropped = secret.with_version(number, version, mount)
         if data is not None:
-            view.put(body_of(secret, number), await sealed(ctx, secret.key, encode(data, field="versions.data")))
+            view.put(
+                version_data_key(secret, number),
+                await transit_encrypt(ctx, secret.key, encode(data, field="versions.data")),
+            )
         drop(view, secret, dropped)
     store(ctx, view, before, secret)
     return Response(data=version_metadata(secret, secret.current))

@@ -5,15 +5,15 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.engines.kv.accesses import last
 from holdfast.engines.kv.details import all_details, details_in_list
-from holdfast.engines.kv.fields import MOUNT_SETTINGS, check_exists, patched, settings
-from holdfast.engines.kv.records import CONFIG, load, load_to_change, new_secret, not_found, read_settings, store
+from holdfast.engines.kv.fields import MOUNT_SETTINGS, check_exists, merge_custom_metadata, settings
+from holdfast.engines.kv.last_access import last_access_date
+from holdfast.engines.kv.records import CONFIG, load, load_for_update, new_secret, not_found, read_settings, store
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
-from holdfast.engines.kv.rotation import shown_rotation
+from holdfast.engines.kv.rotation import rotation_status
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
-_NOTHING = Response()
+_EMPTY_RESPONSE = Response()
 
 
 async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
@@ -23,7 +23,7 @@ async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     if not ctx.data["details"]:
         return Response(data=secret_metadata(secret))
-    status = {"rotation": await shown_rotation(ctx, view, secret), "accessed": await last(view, secret)}
+    status = {"rotation": await rotation_status(ctx, view, secret), "accessed": await last_access_date(view, secret)}
     return Response(data={**all_details(secret), **status})
 
 
@@ -33,28 +33,28 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["tags"] is not None:
         changes["custom_metadata"] = ctx.data["tags"]
     if not changes and ctx.data["exists"] is None:
-        return _NOTHING
-    before = await load_to_change(ctx, view)
+        return _EMPTY_RESPONSE
+    before = await load_for_update(ctx, view)
     check_exists(ctx.data["exists"], before)
     secret = before or new_secret(ctx)
     if changes or before is None:
         secret = secret.with_settings(**changes)
         store(ctx, view, before, secret)
-    return Response(data=details_in_list(secret)) if ctx.data["details"] else _NOTHING
+    return Response(data=details_in_list(secret)) if ctx.data["details"] else _EMPTY_RESPONSE
 
 
 async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the given settings and merge the given custom metadata."""
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is None:
         raise not_found()
-    changes = settings(ctx.data) | {"custom_metadata": patched(ctx.data, secret)}
+    changes = settings(ctx.data) | {"custom_metadata": merge_custom_metadata(ctx.data, secret)}
     exposes = any(changes.get(name, getattr(secret, name)) != getattr(secret, name) for name in ("key", "replicas"))
     if exposes and not await ctx.allows(Operation.UPDATE, f"metadata/{ctx.fields['path']}"):
         raise PermissionDenied("permission denied: changing key or replicas needs update on metadata/<path>, not patch")
     if any(change is not None for change in changes.values()):
         store(ctx, view, secret, secret.with_settings(**changes))
-    return _NOTHING
+    return _EMPTY_RESPONSE
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
@@ -72,4 +72,4 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("purge_protection requires a recovery_window: send both", field="recovery_window")
     if after != before:
         view.put(CONFIG, after.encode())
-    return _NOTHING
+    return _EMPTY_RESPONSE

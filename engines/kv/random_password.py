@@ -11,7 +11,7 @@ from holdfast.proto.errors import InvalidArgument
 
 LENGTH_DEFAULT, LENGTH_MAX = 32, 4096
 
-_KINDS = {
+_CHARACTER_CLASSES = {
     "lowercase": string.ascii_lowercase,
     "uppercase": string.ascii_uppercase,
     "numbers": string.digits,
@@ -23,7 +23,7 @@ RULES: Mapping[str, Field] = {
         "The length of the password in characters.", minimum=1, maximum=LENGTH_MAX, default=LENGTH_DEFAULT
     ),
     "exclude_characters": Text("Characters to exclude from the password.", bytes_max=4 * LENGTH_MAX),
-    **{f"exclude_{kind}": Boolean(f"Exclude {kind} from the password.", default=False) for kind in _KINDS},
+    **{f"exclude_{kind}": Boolean(f"Exclude {kind} from the password.", default=False) for kind in _CHARACTER_CLASSES},
     "include_space": Boolean("Allow spaces in the password.", default=False),
     "require_each_included_type": Boolean(
         "Require at least one character of each class that is not excluded.", default=True
@@ -33,15 +33,15 @@ RULES: Mapping[str, Field] = {
 
 async def random_password(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
     """Generate a password without storing it."""
-    return Response(data={"password": password_of(ctx.random_bytes, ctx.data)})
+    return Response(data={"password": generate_password(ctx.random_bytes, ctx.data)})
 
 
-def password_of(random_bytes: Callable[[int], bytes], rules: Mapping[str, Any]) -> str:
+def generate_password(random_bytes: Callable[[int], bytes], rules: Mapping[str, Any]) -> str:
     """Generate a password that satisfies `rules`. Raise InvalidArgument if no password can."""
     excluded = set(rules["exclude_characters"])
     kinds = [
         "".join(letter for letter in letters if letter not in excluded)
-        for kind, letters in _KINDS.items()
+        for kind, letters in _CHARACTER_CLASSES.items()
         if not rules[f"exclude_{kind}"]
     ]
     kinds = [letters for letters in kinds if letters]
@@ -56,14 +56,14 @@ def password_of(random_bytes: Callable[[int], bytes], rules: Mapping[str, Any]) 
             " exclude a class",
             field="length",
         )
-    below = _Below(random_bytes)
+    below = _UniformRandom(random_bytes)
     password = [letters[below(len(letters))] for _ in range(rules["length"] - len(required))]
     for kind in required:  # insert at a random position, so that no position has a predictable class
         password.insert(below(len(password) + 1), kind[below(len(kind))])
     return "".join(password)
 
 
-class _Below:
+class _UniformRandom:
     """A generator of uniformly distributed integers below a bound."""
 
     def __init__(self, random_bytes: Callable[[int], bytes]) -> None:

@@ -20,12 +20,12 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, StorageView, StoredJson, StoredMember
-from holdfast.engines.kv import accesses
+from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
-from holdfast.engines.kv.plain import Plain, decode_plain, is_plain
 from holdfast.engines.kv.resource_policy import check_policy
-from holdfast.engines.kv.sealing import opened
 from holdfast.engines.kv.secret import MountSettings, Secret
+from holdfast.engines.kv.transit_encryption import transit_decrypt
+from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import Corruption, FailedPrecondition, NotFound
 
@@ -44,30 +44,30 @@ def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: 
     if after is not before:
         if after.updated != ctx.now:
             after = msgspec.structs.replace(after, changed=ctx.now)
-        view.put(record_of(ctx), after.encode())
+        view.put(metadata_key(ctx), after.encode())
 
 
 def drop(view: StorageView, secret: Secret, numbers: Iterable[int]) -> None:
     """Remove the data of versions."""
     for number in numbers:
-        view.delete(body_of(secret, number))
+        view.delete(version_data_key(secret, number))
 
 
 async def load(ctx: HandlerContext, view: StorageView) -> Secret | None:
     """Return the request's secret, or None. Raise PermissionDenied if its resource policy denies the request."""
-    secret = secret_of(await view.get(record_of(ctx)))
+    secret = decode_secret(await view.get(metadata_key(ctx)))
     if secret is None or secret.gone(ctx.now):
         return None
     await check_policy(ctx, view, secret)
     return secret
 
 
-def secret_of(record: bytes | None) -> Secret | None:
+def decode_secret(record: bytes | None) -> Secret | None:
     """Parse a metadata record. Raise Corruption if it is malformed."""
     if record is None:
         return None
-    if is_plain(record):
-        return _first_version(decode_plain(record), "")
+    if is_unversioned(record):
+        return _first_version(decode_unversioned(record), "")
     try:
         return Secret.decode(record)
     except (msgspec.MsgspecError, ValueError):
@@ -75,20 +75,20 @@ def secret_of(record: bytes | None) -> Secret | None:
         raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
 
 
-async def load_to_change(ctx: HandlerContext, view: StorageView, *, deleted_ok: bool = False) -> Secret | None:
+async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok: bool = False) -> Secret | None:
     """Load the request's secret for modification.
 
     Like `load`, but also convert an unversioned secret to a versioned one, and purge a secret whose recovery window has
     expired. Raise FailedPrecondition for a deleted, recoverable secret unless `deleted_ok` is set.
     """
-    record = await view.get(record_of(ctx))
-    if record is not None and is_plain(record):
-        plain = decode_plain(record)
+    record = await view.get(metadata_key(ctx))
+    if record is not None and is_unversioned(record):
+        plain = decode_unversioned(record)
         secret = _first_version(plain, ctx.random_bytes(SECRET_ID_BYTES).hex())
         store(ctx, view, None, secret)
-        view.put(body_of(secret, 1), plain.data)
+        view.put(version_data_key(secret, 1), plain.data)
         return secret
-    existing = secret_of(record)
+    existing = decode_secret(record)
     if existing is not None:
         await check_policy(ctx, view, existing)
     if existing is None or existing.deleted is None:
@@ -107,22 +107,22 @@ async def load_to_change(ctx: HandlerContext, view: StorageView, *, deleted_ok: 
 def remove(view: StorageView, path: str, secret: Secret) -> None:
     """Permanently remove a secret and all its records."""
     view.delete(f"meta/{path}")
-    accesses.forget(view, secret)
+    accesses.delete_access_date(view, secret)
     drop(view, secret, secret.stored_versions())
     if secret.purged is not None:
-        view.delete(purge_record(secret, secret.purged))
+        view.delete(purge_index_key(secret, secret.purged))
     if secret.guarded:
         view.delete(f"policy/{secret.id}")
     if secret.rotates:
         view.delete(f"rotation/{secret.id}")
 
 
-def purge_record(secret: Secret, purged: datetime) -> str:
+def purge_index_key(secret: Secret, purged: datetime) -> str:
     """Return the storage key under which periodic work finds a deleted secret."""
     return f"{PURGE}/{int(purged.timestamp()) // 3600}/{secret.id}"
 
 
-def _first_version(plain: Plain, secret_id: str) -> Secret:
+def _first_version(plain: UnversionedSecret, secret_id: str) -> Secret:
     """Represent an unversioned secret as a secret with one version. With an empty id, its data stays under meta/."""
     versions = {1: Version(plain.written)}
     return Secret(id=secret_id, created=plain.written, updated=plain.written, newest=1, versions=versions)
@@ -160,13 +160,13 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
     version = secret.versions[number]
     if version.attributes.disabled:
         raise FailedPrecondition("this version is disabled: enable it, or read another one", details=DISABLED)
-    record = await view.get(body_of(secret, number) if secret.id else record_of(ctx))
+    record = await view.get(version_data_key(secret, number) if secret.id else metadata_key(ctx))
     if record is not None and not secret.id:
-        record = decode_plain(record).data
+        record = decode_unversioned(record).data
     if record is None:
         raise Corruption("a version's data is missing although its metadata exists: restore this node from its peers")
     try:
-        return Content(Form(version.form), await opened(ctx, version.key, record))
+        return Content(Form(version.form), await transit_decrypt(ctx, version.key, record))
     except ValueError:
         raise Corruption("a version's data has an unsupported format: upgrade this node") from None
 
@@ -181,7 +181,7 @@ async def read_as_stored(
     """
     version = secret.versions[number]
     if secret.id and not (version.form or version.key or version.attributes.disabled):
-        path = body_of(secret, number)
+        path = version_data_key(secret, number)
         stored = await view.get(path)
         if stored is not None:
             return StoredJson(stored), None if secret.guarded else StoredMember("data", path, version.deletion)
@@ -194,12 +194,12 @@ def new_secret(ctx: HandlerContext, created: datetime | None = None) -> Secret:
     return Secret(id=ctx.random_bytes(SECRET_ID_BYTES).hex(), created=created or ctx.now, updated=ctx.now)
 
 
-def record_of(ctx: HandlerContext) -> str:
+def metadata_key(ctx: HandlerContext) -> str:
     """Return the storage key of the metadata of the request's secret."""
     return f"meta/{ctx.fields['path']}"
 
 
-def body_of(secret: Secret, number: int) -> str:
+def version_data_key(secret: Secret, number: int) -> str:
     """Return the storage key of a version's data."""
     return f"versions/{secret.id}/{number}"
 

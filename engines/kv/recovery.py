@@ -16,19 +16,19 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.records import (
     PURGE,
-    load_to_change,
+    decode_secret,
+    load_for_update,
     not_found,
-    purge_record,
+    purge_index_key,
     read_settings,
     remove,
-    secret_of,
     store,
 )
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 PERIOD_S = 10.0
 
-PURGED_AT_ONCE = 50
+PURGE_BATCH_SIZE = 50
 
 RECOVERABLE_S = 90 * 86_400
 """The recovery window for a `recoverable` deletion if neither the request nor the mount sets one."""
@@ -37,7 +37,7 @@ PROTECTED = {"kind": "purge_protection"}
 """Error details for a removal that purge protection forbids."""
 
 
-def tells_recovery(handler: Handler) -> Handler:
+def with_recovery_info(handler: Handler) -> Handler:
     """Wrap a handler so that its detailed responses include `recovery`: the recovery window and purge protection."""
 
     async def answered(ctx: HandlerContext, view: StorageView) -> Response:
@@ -54,7 +54,7 @@ def tells_recovery(handler: Handler) -> Handler:
 
 async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete a secret and all its versions, permanently unless the request or the mount sets a recovery window."""
-    secret, mount = await load_to_change(ctx, view, deleted_ok=True), await read_settings(view)
+    secret, mount = await load_for_update(ctx, view, deleted_ok=True), await read_settings(view)
     if secret is None:
         return Response()
     window_s = ctx.data["recovery_window"]
@@ -73,18 +73,18 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
         purged = ctx.now + timedelta(seconds=window_s)
         deleted = secret.with_deletion(ctx.now, purged)
         store(ctx, view, secret, deleted)
-        view.put(purge_record(deleted, purged), ctx.fields["path"].encode())
+        view.put(purge_index_key(deleted, purged), ctx.fields["path"].encode())
         secret = deleted
     return Response(data=details_in_list(secret))
 
 
 async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
     """Restore a deleted secret. Do nothing if the secret is not deleted."""
-    secret = await load_to_change(ctx, view, deleted_ok=True)
+    secret = await load_for_update(ctx, view, deleted_ok=True)
     if secret is None:
         raise not_found()
     if secret.purged is not None:
-        view.delete(purge_record(secret, secret.purged))
+        view.delete(purge_index_key(secret, secret.purged))
         recovered = secret.with_deletion(None, None)
         store(ctx, view, secret, recovered)
         secret = recovered
@@ -93,7 +93,7 @@ async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def purge_secret(ctx: HandlerContext, view: StorageView) -> Response:
     """Permanently remove a secret, whether or not it is deleted."""
-    secret = await load_to_change(ctx, view, deleted_ok=True)
+    secret = await load_for_update(ctx, view, deleted_ok=True)
     if secret is None or (ctx.data["deleted"] and secret.deleted is None):
         raise not_found()
     await check_unprotected(view)
@@ -114,11 +114,11 @@ async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
     """Purge a batch of secrets whose recovery window has expired. Return whether more may remain."""
     this_hour = int(context.now.timestamp()) // 3600
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
-    remaining = PURGED_AT_ONCE
+    remaining = PURGE_BATCH_SIZE
     for hour in (hour for hour in hours if hour <= this_hour):
         for name in await view.list(f"{PURGE}/{hour}", limit=remaining):
             path = (await view.get(f"{PURGE}/{hour}/{name}") or b"").decode()
-            secret = secret_of(await view.get(f"meta/{path}")) if path else None
+            secret = decode_secret(await view.get(f"meta/{path}")) if path else None
             if secret is not None and secret.id == name and secret.gone(context.now):
                 remove(view, path, secret)
                 remaining -= 1

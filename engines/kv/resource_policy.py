@@ -21,7 +21,7 @@ from holdfast.proto.errors import InvalidArgument, PermissionDenied
 MALFORMED_POLICY = {"kind": "malformed_policy"}
 _SERVICE = "secretsmanager:"
 _VERSIONS = ("2012-10-17", "2008-10-17")
-_MEMBERS = frozenset(("Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource"))
+_STATEMENT_ELEMENTS = frozenset(("Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource"))
 
 _ACTIONS: Mapping[tuple[str, Operation], str] = {
     ("data", Operation.READ): "GetSecretValue",
@@ -57,7 +57,7 @@ _ACTIONS: Mapping[tuple[str, Operation], str] = {
 async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -> None:
     """Raise PermissionDenied if the secret's resource policy denies the request."""
     if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
-        statements = statements_of(text.decode())
+        statements = parse_statements(text.decode())
         if any(denies(statements, action, ctx.caller) for action in _actions(ctx, secret)):
             raise PermissionDenied("permission denied: the secret's resource policy denies this")
 
@@ -79,7 +79,7 @@ def _actions(ctx: HandlerContext, secret: Secret) -> set[str]:
     return changes if changes and is_metadata_patch else {action, *changes}
 
 
-def statements_of(text: str) -> Sequence[Mapping[str, Any]]:
+def parse_statements(text: str) -> Sequence[Mapping[str, Any]]:
     """Parse a policy's statements. Raise InvalidArgument, without quoting the policy, if it cannot be enforced."""
     try:
         document = json.loads(text)
@@ -100,9 +100,9 @@ def statements_of(text: str) -> Sequence[Mapping[str, Any]]:
     return statements
 
 
-def new_statements_of(text: str) -> Sequence[Mapping[str, Any]]:
+def parse_new_statements(text: str) -> Sequence[Mapping[str, Any]]:
     """Parse the statements of a policy that is being written. Also reject Deny statements that can never match."""
-    statements = statements_of(text)
+    statements = parse_statements(text)
     for statement in statements:
         if statement["Effect"] == "Deny":
             _check_denial(statement)
@@ -110,9 +110,10 @@ def new_statements_of(text: str) -> Sequence[Mapping[str, Any]]:
 
 
 def _check(statement: Mapping[str, Any]) -> None:
-    if not statement.keys() <= _MEMBERS:
+    if not statement.keys() <= _STATEMENT_ELEMENTS:
         raise _malformed(
-            f"supports only these statement elements: {', '.join(sorted(_MEMBERS))}. Conditions are not supported"
+            f"supports only these statement elements: {', '.join(sorted(_STATEMENT_ELEMENTS))}."
+            " Conditions are not supported"
         )
     if statement.get("Effect") not in ("Allow", "Deny"):
         raise _malformed("must have an Effect of Allow or Deny in each statement")
@@ -121,11 +122,11 @@ def _check(statement: Mapping[str, Any]) -> None:
     ):
         raise _malformed("must name principals and actions in each statement")
     for member in ("Action", "NotAction", "Resource"):
-        if member in statement and not _texts(statement[member]):
+        if member in statement and not _as_string_list(statement[member]):
             raise _malformed(f"must have a string or a list of strings as {member}")
     principal = statement.get("Principal", statement.get("NotPrincipal"))
     named = principal == "*" or (
-        isinstance(principal, dict) and principal.keys() == {"AWS"} and _texts(principal["AWS"])
+        isinstance(principal, dict) and principal.keys() == {"AWS"} and _as_string_list(principal["AWS"])
     )
     if not named:
         raise _malformed('must name principals as "*" or {"AWS": …}')
@@ -137,8 +138,8 @@ def _check_denial(statement: Mapping[str, Any]) -> None:
         kind, _, name = principal.rpartition(":")[2].partition("/")
         if not (principal == "*" or kind == "root" or principal.isdecimal() or (kind in ("user", "role") and name)):
             raise _malformed('can deny access only to users, roles, accounts or "*"')
-    for pattern in _texts(statement.get("Action", [])):
-        if not any(_is_like(action, pattern) for action in _ACTIONS.values()):
+    for pattern in _as_string_list(statement.get("Action", [])):
+        if not any(_action_matches(action, pattern) for action in _ACTIONS.values()):
             known = ", ".join(sorted(set(_ACTIONS.values())))
             raise _malformed(f'can deny only actions such as "{_SERVICE}GetSecretValue", from this list: {known}')
 
@@ -147,7 +148,7 @@ def _malformed(what: str) -> InvalidArgument:
     return InvalidArgument(f"a resource policy {what}", field="policy", details=MALFORMED_POLICY)
 
 
-def _texts(value: Any) -> list[str]:
+def _as_string_list(value: Any) -> list[str]:
     """Normalize a string or a list of strings to a list. Return an empty list for any other value."""
     items = value if isinstance(value, list) else [value]
     return items if all(isinstance(item, str) for item in items) else []
@@ -155,7 +156,7 @@ def _texts(value: Any) -> list[str]:
 
 def _principals(statement: Mapping[str, Any]) -> list[str]:
     principal = statement.get("Principal", statement.get("NotPrincipal"))
-    return ["*"] if principal == "*" else _texts(principal["AWS"])
+    return ["*"] if principal == "*" else _as_string_list(principal["AWS"])
 
 
 def is_public(statement: Mapping[str, Any]) -> bool:
@@ -167,21 +168,23 @@ def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller)
     """Return whether any statement denies the action to the caller."""
     if "root" in caller.policies:
         return False
-    return any(statement["Effect"] == "Deny" and _is_about(statement, action, caller) for statement in statements)
+    return any(
+        statement["Effect"] == "Deny" and _statement_matches(statement, action, caller) for statement in statements
+    )
 
 
-def _is_about(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:
-    named = any(_is_caller(principal, caller) for principal in _principals(statement))
-    actions = _texts(statement.get("Action", statement.get("NotAction")))
-    listed = any(_is_like(action, pattern) for pattern in actions)
+def _statement_matches(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:
+    named = any(_principal_matches(principal, caller) for principal in _principals(statement))
+    actions = _as_string_list(statement.get("Action", statement.get("NotAction")))
+    listed = any(_action_matches(action, pattern) for pattern in actions)
     return named is ("Principal" in statement) and listed is ("Action" in statement)
 
 
-def _is_like(action: str, pattern: str) -> bool:
+def _action_matches(action: str, pattern: str) -> bool:
     return fnmatch.fnmatchcase((_SERVICE + action).lower(), pattern.lower())
 
 
-def _is_caller(principal: str, caller: Caller) -> bool:
+def _principal_matches(principal: str, caller: Caller) -> bool:
     """Return whether an ARN matches the caller.
 
     A user matches the entity with that name, a role matches tokens with that policy, and an account matches everyone.

@@ -15,8 +15,8 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.engines.kv.records import load, load_to_change, not_found, store
-from holdfast.engines.kv.resource_policy import MALFORMED_POLICY, denies, is_public, new_statements_of
+from holdfast.engines.kv.records import load, load_for_update, not_found, store
+from holdfast.engines.kv.resource_policy import MALFORMED_POLICY, denies, is_public, parse_new_statements
 from holdfast.proto.errors import InvalidArgument
 
 POLICY_BYTES_MAX = 20_480
@@ -32,11 +32,11 @@ POLICY: Mapping[str, Field] = {
 
 async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     """Attach a resource policy to a secret, replacing any existing policy."""
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is None:
         raise not_found()
     text = ctx.data["policy"]
-    statements = new_statements_of(text)
+    statements = parse_new_statements(text)
     if ctx.data["block_public"] and any(map(is_public, statements)):
         raise InvalidArgument(
             "the policy grants public access: name specific principals", field="policy", details=PUBLIC_POLICY
@@ -63,7 +63,7 @@ async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def delete_policy(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete a secret's resource policy."""
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is None:
         raise not_found()
     if secret.guarded:
@@ -76,7 +76,7 @@ async def validate_policy(ctx: HandlerContext, view: StorageView) -> Response:  
     """Return a policy's validation errors, each with the name of the failed check."""
     errors = []
     try:
-        statements = new_statements_of(ctx.data["policy"])
+        statements = parse_new_statements(ctx.data["policy"])
     except InvalidArgument as error:
         return Response(data={"errors": [{"check": "SYNTAX", "message": error.message}]})
     if any(map(is_public, statements)):

@@ -21,10 +21,10 @@ from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.engines.kv.contents import VALUE, Content, Form
-from holdfast.engines.kv.random_password import RULES, password_of
-from holdfast.engines.kv.records import body_of, drop, read_settings, secret_of
-from holdfast.engines.kv.rotating_databases import QUOTING, Databases, set_password, users_after
-from holdfast.engines.kv.rotation import FOLDER, STEPS, Rotation, at_once, begun, keep
+from holdfast.engines.kv.database_rotation import QUOTING, Databases, next_username, set_password
+from holdfast.engines.kv.random_password import RULES, generate_password
+from holdfast.engines.kv.records import decode_secret, drop, read_settings, version_data_key
+from holdfast.engines.kv.rotation import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
 from holdfast.engines.kv.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
@@ -54,7 +54,7 @@ async def rotate_due(context: PeriodicContext, view: StorageView, databases: Dat
         view.delete(entry)  # the secret no longer exists
         return True
     try:
-        after = await _Turn(context, view, databases, secret_id, rotation).taken()
+        after = await _RotationStep(context, view, databases, secret_id, rotation).taken()
     except (HoldfastError, NothingDone) as error:
         if isinstance(error, Fatal):
             raise
@@ -63,11 +63,11 @@ async def rotate_due(context: PeriodicContext, view: StorageView, databases: Dat
         after = msgspec.structs.replace(rotation, tries=rotation.tries + 1, problem=cause.message, due=now + pause_s)
         step = STEPS[min(rotation.step, len(STEPS) - 1)]
         log.warning("rotation_failed", step=step, problem=cause.reason, tries=after.tries, again_s=pause_s)
-    keep(view, secret_id, rotation, after)
+    save_rotation(view, secret_id, rotation, after)
     return True
 
 
-class _Turn:
+class _RotationStep:
     """The next step of one secret's rotation, run in one transaction."""
 
     def __init__(
@@ -98,14 +98,14 @@ class _Turn:
         if rotation.step == len(STEPS):
             return await self._confirmed()
         if rotator.type == HTTP:
-            await _threads(_call, rotator, self._event(), Deadline(STEP_S))
+            await _threads(_call_http_rotator, rotator, self._event(), Deadline(STEP_S))
             return self._at(rotation.step + 1)
         if rotation.step == 0:
             return await self._created(rotator)
         return await self._finished(rotator)
 
     async def _secret(self) -> Secret:
-        secret = secret_of(await self._view.get(f"meta/{self._rotation.path}"))
+        secret = decode_secret(await self._view.get(f"meta/{self._rotation.path}"))
         if secret is None or secret.id != self._secret_id or secret.deleted is not None:
             raise FailedPrecondition("the secret is deleted")
         return secret
@@ -120,12 +120,12 @@ class _Turn:
         if not due or due > self._now:
             return msgspec.structs.replace(rotation, due=due)
         version_id = self._context.random_bytes(16).hex()
-        after = msgspec.structs.replace(rotation, **begun(secret, version_id, self._now))
+        after = msgspec.structs.replace(rotation, **start_fields(secret, version_id, self._now))
         self._store(secret.with_promise(version_id))
         return after
 
     def _at(self, step: int) -> Rotation:
-        return msgspec.structs.replace(self._rotation, step=step, tries=0, problem="", due=at_once(self._now))
+        return msgspec.structs.replace(self._rotation, step=step, tries=0, problem="", due=due_immediately(self._now))
 
     def _event(self) -> dict[str, str]:
         """Return the event in the format that an AWS Lambda rotation function receives."""
@@ -155,23 +155,23 @@ class _Turn:
         """Write the new value with the label AWSPENDING."""
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) is None:
-            _check_plain(secret.key)
+            _check_no_transit_key(secret.key)
             value = encode(self._new_value(rotator, await self._value(secret, CURRENT)), field="data")
             changed, dropped = secret.with_new_version(
                 self._context.now, await read_settings(self._view), labels=(PENDING,), name=self._rotation.version_id
             )
             self._store(changed)
-            self._view.put(body_of(secret, changed.newest), value)
+            self._view.put(version_data_key(secret, changed.newest), value)
             drop(self._view, secret, dropped)
         return self._at(1)
 
     def _new_value(self, rotator: Rotator, value: dict[str, Any]) -> dict[str, Any]:
         rules = {name: form.default for name, form in RULES.items()}
         excluded = rotator.exclude_characters + (QUOTING if rotator.type in DATABASES else "")
-        password = password_of(self._context.random_bytes, {**rules, "exclude_characters": excluded})
+        password = generate_password(self._context.random_bytes, {**rules, "exclude_characters": excluded})
         if value.keys() == {VALUE}:
             return {VALUE: password}
-        users = users_after(value, alternating=bool(rotator.admin)) if rotator.type in DATABASES else {}
+        users = next_username(value, alternating=bool(rotator.admin)) if rotator.type in DATABASES else {}
         return {**value, **users, "password": password}
 
     async def _finished(self, rotator: Rotator) -> Rotation:
@@ -199,7 +199,7 @@ class _Turn:
         return self._done()
 
     async def _admin(self, rotator: Rotator) -> dict[str, Any]:
-        secret = secret_of(await self._view.get(f"meta/{rotator.admin}"))
+        secret = decode_secret(await self._view.get(f"meta/{rotator.admin}"))
         if secret is None or not secret.current or not secret.readable(secret.current, self._context.now):
             raise FailedPrecondition(
                 "the administrator's secret (the rotator's admin parameter) does not exist or cannot be read"
@@ -213,10 +213,10 @@ class _Turn:
         return await self._content(secret, number)
 
     async def _content(self, secret: Secret, number: int) -> dict[str, Any]:
-        _check_plain(secret.versions[number].key)
+        _check_no_transit_key(secret.versions[number].key)
         if secret.versions[number].attributes.disabled:
             raise FailedPrecondition("a version that the rotation reads is disabled: enable it, or write a new one")
-        stored = await self._view.get(body_of(secret, number))
+        stored = await self._view.get(version_data_key(secret, number))
         if stored is None:
             raise FailedPrecondition("the data of a version that the rotation reads is missing")
         return Content(Form(secret.versions[number].form), stored).as_object()
@@ -225,13 +225,13 @@ class _Turn:
         self._view.put(f"meta/{self._rotation.path}", secret.encode())
 
 
-def _check_plain(key: str) -> None:
+def _check_no_transit_key(key: str) -> None:
     """Raise FailedPrecondition if a transit key is set: periodic work has no caller to authorize its use."""
     if key:
         raise FailedPrecondition("the secret is encrypted with a transit key: use a rotator of type http")
 
 
-def _call(rotator: Rotator, event: dict[str, str], until: Deadline) -> None:
+def _call_http_rotator(rotator: Rotator, event: dict[str, str], until: Deadline) -> None:
     """Send one step to an HTTP rotator, in the format of AWS Lambda. Blocks."""
     parts = urllib.parse.urlsplit(rotator.url)
     headers = {"Authorization": rotator.authorization} if rotator.authorization else {}

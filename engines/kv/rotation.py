@@ -21,11 +21,11 @@ from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.engines.kv.records import load, load_to_change, not_found, store
+from holdfast.engines.kv.records import load, load_for_update, not_found, store
 from holdfast.engines.kv.rotators import find_rotator
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
-from holdfast.engines.kv.versions import suffix_of
+from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 STEPS = ("createSecret", "setSecret", "testSecret", "finishSecret")
@@ -135,32 +135,32 @@ def _five_fields(expression: str) -> str:
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the rotation configuration, and start a rotation unless `immediately` is false."""
-    secret = await load_to_change(ctx, view)
+    secret = await load_for_update(ctx, view)
     if secret is None:
         raise not_found()
-    before = await rotation_of(view, secret)
+    before = await load_rotation(view, secret)
     _check_known_as(ctx, secret)
-    after = _set_up(ctx, before)
+    after = _apply_config(ctx, before)
     await find_rotator(view, after.rotator)
     now = ctx.now.timestamp()
     if ctx.data["immediately"]:
         version_id = ctx.data["version_id"] or str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
         if before is not None and before.version_id == version_id:
-            return _shown(after, now)  # a retried request
-        after = msgspec.structs.replace(after, **begun(secret, version_id, now))
+            return _to_response(after, now)  # a retried request
+        after = msgspec.structs.replace(after, **start_fields(secret, version_id, now))
         store(ctx, view, secret, secret.with_promise(version_id))
     elif not after.version_id:
         after = msgspec.structs.replace(after, due=after.next(now))
-    keep(view, secret.id, before, after)
-    return _shown(after, now)
+    save_rotation(view, secret.id, before, after)
+    return _to_response(after, now)
 
 
-def at_once(now: float) -> float:
+def due_immediately(now: float) -> float:
     """Return a due time that periodic work picks up on its next run, which processes only elapsed slots."""
     return now - SLOT_S
 
 
-def begun(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
+def start_fields(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
     """Return the `Rotation` fields that start a rotation. Raise FailedPrecondition if a version is pending."""
     labels = secret.labels()
     if secret.promised or labels.get(PENDING) not in (None, labels.get(CURRENT)):
@@ -169,18 +169,18 @@ def begun(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
             " from its version",
             details=UNFINISHED,
         )
-    return {"version_id": version_id, "step": 0, "tries": 0, "problem": "", "due": at_once(now)}
+    return {"version_id": version_id, "step": 0, "tries": 0, "problem": "", "due": due_immediately(now)}
 
 
 def _check_known_as(ctx: HandlerContext, secret: Secret) -> None:
     """Raise InvalidArgument if `known_as` names another secret, which the rotator could modify for the caller."""
     name, path = ctx.data["known_as"], ctx.fields["path"]
-    arns = f"-{suffix_of(secret.id)}", f":{path}-{suffix_of('')}"  # the second is for an unversioned secret
+    arns = f"-{arn_suffix(secret.id)}", f":{path}-{arn_suffix('')}"  # the second is for an unversioned secret
     if name and name != path and not name.endswith(arns):
         raise InvalidArgument("known_as must be the path of this secret, or its ARN", field="known_as")
 
 
-def _set_up(ctx: HandlerContext, before: Rotation | None) -> Rotation:
+def _apply_config(ctx: HandlerContext, before: Rotation | None) -> Rotation:
     data, path = ctx.data, ctx.fields["path"]
     rotator = data["rotator"] or (before.rotator if before else "default")
     known_as = data["known_as"] or (before.known_as if before else path)
@@ -206,14 +206,14 @@ def _set_up(ctx: HandlerContext, before: Rotation | None) -> Rotation:
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
     """Disable rotation. A pending version is left unchanged."""
-    secret = await load_to_change(ctx, view)
-    before = None if secret is None else await rotation_of(view, secret)
+    secret = await load_for_update(ctx, view)
+    before = None if secret is None else await load_rotation(view, secret)
     if secret is None:
         raise not_found()
     if before is None:
         return Response()
     stopped = msgspec.structs.replace(before, enabled=False, version_id="", due=0, tries=0, problem="")
-    keep(view, secret.id, before, stopped)
+    save_rotation(view, secret.id, before, stopped)
     store(ctx, view, secret, secret.with_promise(""))
     return Response(data={"version_id": before.version_id})
 
@@ -221,13 +221,13 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
 async def read_rotation(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a secret's rotation configuration and status."""
     secret = await load(ctx, view)
-    rotation = None if secret is None else await rotation_of(view, secret)
+    rotation = None if secret is None else await load_rotation(view, secret)
     if rotation is None:
         raise not_found()
-    return _shown(rotation, ctx.now.timestamp())
+    return _to_response(rotation, ctx.now.timestamp())
 
 
-def _shown(rotation: Rotation, now: float) -> Response:
+def _to_response(rotation: Rotation, now: float) -> Response:
     return Response(data=rotation_details(rotation, now))
 
 
@@ -248,18 +248,18 @@ def rotation_details(rotation: Rotation, now: float) -> dict[str, Any]:
     }
 
 
-async def shown_rotation(ctx: HandlerContext, view: StorageView, secret: Secret) -> dict[str, Any] | None:
+async def rotation_status(ctx: HandlerContext, view: StorageView, secret: Secret) -> dict[str, Any] | None:
     """Format a secret's rotation for a response, or return None if it has none."""
-    rotation = await rotation_of(view, secret) if secret.rotates else None
+    rotation = await load_rotation(view, secret) if secret.rotates else None
     return None if rotation is None else rotation_details(rotation, ctx.now.timestamp())
 
 
-async def rotation_of(view: StorageView, secret: Secret) -> Rotation | None:
+async def load_rotation(view: StorageView, secret: Secret) -> Rotation | None:
     """Load a secret's rotation record, or return None if rotation was never configured."""
     return await find(view, f"{FOLDER}/{secret.id}", Rotation)
 
 
-def keep(view: StorageView, secret_id: str, before: Rotation | None, after: Rotation) -> None:
+def save_rotation(view: StorageView, secret_id: str, before: Rotation | None, after: Rotation) -> None:
     """Store a rotation and update its entry in the due index."""
     if before is not None and before.due:
         view.delete(due_at(before.due, FOLDER, secret_id))

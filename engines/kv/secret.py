@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.engines.kv.stages import CURRENT, labels_of, moved, moved_by_hand, to_store
+from holdfast.engines.kv.stages import CURRENT, attach_labels, labels_of, move_label, to_store
 from holdfast.engines.kv.versions import Attributes, Version, hex_id_of, id_of
 
 MAX_VERSIONS_DEFAULT = 10
@@ -24,7 +24,7 @@ MAX_VERSIONS_LIMIT = 1000
 
 _FORMAT = 1
 
-NOTHING_SAID = Attributes()
+DEFAULT_ATTRIBUTES = Attributes()
 
 
 class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,7 +136,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         labels: Iterable[str] = (CURRENT,),
         name: str = "",
         form: str = "",
-        attributes: Attributes = NOTHING_SAID,
+        attributes: Attributes = DEFAULT_ATTRIBUTES,
     ) -> tuple[Secret, list[int]]:
         """Return the secret with a new version, and the numbers of the versions whose data must be dropped.
 
@@ -159,7 +159,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         labelled: dict[str, int] = {}
         explicit = bool(self.stages) or labels != (CURRENT,)  # otherwise the labels move implicitly
         if explicit:
-            labelled = moved(self.labels(), labels if self.versions else {CURRENT, *labels}, number)
+            labelled = attach_labels(self.labels(), labels if self.versions else {CURRENT, *labels}, number)
         pinned = to_store(labelled, number, versions) if explicit else {}
         dropped = [earlier for earlier in self.versions if earlier < oldest and earlier not in pinned.values()]
         for earlier in dropped:
@@ -181,7 +181,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
 
         The secret's tags stay the same, whichever version becomes current.
         """
-        labels = moved_by_hand(self.labels(), label, to, away_from)
+        labels = move_label(self.labels(), label, to, away_from)
         changed = self._replace(stages=to_store(labels, self.newest, self.versions))
         return changed if changed.current == self.current else changed.with_tags(changed.current, self.custom_metadata)
 
@@ -228,14 +228,14 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     def with_deleted(self, numbers: Iterable[int], now: datetime) -> Secret:
         """Return the secret with versions soft-deleted. Ignore missing, deleted and destroyed versions."""
         return self._with_versions(
-            {n: _until(v, now) for n in numbers if (v := self.versions.get(n)) and v.readable(now)}
+            {n: _with_deletion_time(v, now) for n in numbers if (v := self.versions.get(n)) and v.readable(now)}
         )
 
     def with_undeleted(self, numbers: Iterable[int], now: datetime, mount: MountSettings | None = None) -> Secret:
         """Return the secret with versions undeleted, restarting `delete_version_after`. Ignore destroyed versions."""
         deletion = self._deletion_after(now, mount or MountSettings())
         return self._with_versions(
-            {n: _until(v, deletion) for n in numbers if (v := self.versions.get(n)) and not v.destroyed}
+            {n: _with_deletion_time(v, deletion) for n in numbers if (v := self.versions.get(n)) and not v.destroyed}
         )
 
     def with_destroyed(self, numbers: Iterable[int]) -> tuple[Secret, list[int]]:
@@ -302,5 +302,5 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, **changes)
 
 
-def _until(version: Version, moment: datetime | None) -> Version:
+def _with_deletion_time(version: Version, moment: datetime | None) -> Version:
     return msgspec.structs.replace(version, deletion=moment)

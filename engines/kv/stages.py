@@ -15,7 +15,7 @@ CURRENT, PREVIOUS, PENDING = "AWSCURRENT", "AWSPREVIOUS", "AWSPENDING"
 STAGES_MAX = 20
 """The maximum number of labels on a secret."""
 
-_NOWHERE = 0
+_DETACHED = 0
 
 
 def labels_of(stored: Mapping[str, int], newest: int, versions: Container[int]) -> dict[str, int]:
@@ -28,10 +28,10 @@ def to_store(labels: Mapping[str, int], newest: int, versions: Container[int]) -
     """Return the labels that must be stored because they differ from the implicit ones."""
     implicit = labels_of({}, newest, versions)
     stored = {label: number for label, number in labels.items() if implicit.get(label) != number}
-    return stored | {label: _NOWHERE for label in implicit if label not in labels}
+    return stored | {label: _DETACHED for label in implicit if label not in labels}
 
 
-def moved(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict[str, int]:
+def attach_labels(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict[str, int]:
     """Return the labels after attaching `wanted` to a version. If AWSCURRENT moves, AWSPREVIOUS takes its place."""
     after = {**labels, **dict.fromkeys(wanted, number)}
     before = labels.get(CURRENT)
@@ -42,7 +42,7 @@ def moved(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict
     return after
 
 
-def moved_by_hand(labels: Mapping[str, int], label: str, to: int | None, away_from: int | None) -> dict[str, int]:
+def move_label(labels: Mapping[str, int], label: str, to: int | None, away_from: int | None) -> dict[str, int]:
     """Return the labels after explicitly attaching, moving or removing one label.
 
     Raise InvalidArgument unless `away_from` names the version that the label is taken from.
@@ -60,4 +60,4 @@ def moved_by_hand(labels: Mapping[str, int], label: str, to: int | None, away_fr
         raise InvalidArgument(
             "the stage label is attached to another version: name that version in remove_from", field="remove_from"
         )
-    return moved(labels, [label], to)
+    return attach_labels(labels, [label], to)

@@ -74,7 +74,7 @@ def hex_id_of(version_id: str) -> str:
     return plain if _HEX_ID.fullmatch(plain) else hashlib.sha256(version_id.encode()).hexdigest()[:32]
 
 
-def suffix_of(secret_id: str) -> str:
+def arn_suffix(secret_id: str) -> str:
     """Return the six-character suffix of a secret's ARN."""
     number, letters = int(secret_id[:16] or "0", 16), ""
     for _ in range(SUFFIX_CHARS):

@@ -1,6 +1,6 @@
 """The LDAP engine's routes, compatible with Vault's.
 
-The LDAP client is in `directory.py`, static roles in `static.py` and service account check-out in `library.py`.
+The LDAP client is in `client.py`, static roles in `static_creds.py` and service account check-out in `library.py`.
 """
 
 from __future__ import annotations
@@ -37,16 +37,16 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ldap import ldif
-from holdfast.engines.ldap.directory import SCHEMAS, Directory
+from holdfast.engines.ldap.client import SCHEMAS, LdapClient
 from holdfast.engines.ldap.library import Libraries
 from holdfast.engines.ldap.records import CONFIG, ROLES, ROOT, STATIC, Config, Role, load_config, new_password
-from holdfast.engines.ldap.static import StaticRoles
+from holdfast.engines.ldap.static_creds import StaticRoles
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound
 
 TEMPLATE = "v_{{.DisplayName}}_{{.RoleName}}_{{random 10}}_{{unix_time}}"
 """Vault's default username template."""
 
-_STAYS = (
+_UNDELETED_ENTRIES_WARNING = (
     "deletion_ldif does not delete every dn that creation_ldif adds: those entries remain after their lease expires"
 )
 
@@ -104,8 +104,8 @@ class LdapEngine:
     help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
     period_s = 10
 
-    def __init__(self, directory: Directory | None = None) -> None:
-        self._directory = directory or Directory()
+    def __init__(self, directory: LdapClient | None = None) -> None:
+        self._directory = directory or LdapClient()
         self._threads = Threads("ldap")
         self._root = RootRotation(CONFIG, Config, self._set_root)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
@@ -209,16 +209,16 @@ class LdapEngine:
         ctx = completed(ctx, _ROLE, before)
         parameters, dns = dict(ctx.data), dict[str, set[str]]()
         for parameter in ("creation_ldif", "deletion_ldif", "rollback_ldif"):
-            parameters[parameter] = ldif.decoded(parameters[parameter])
+            parameters[parameter] = ldif.decode_if_base64(parameters[parameter])
             if parameters[parameter]:
                 entries = ldif.parse(parameters[parameter], parameter)
-                steps = ldif.filled(entries, _facts(ctx, "role", "user", "password", ctx.now), parameter)
-                dns[parameter] = {ldif.same_dn(step.dn) for step in steps if step.how in ("add", "delete")}
+                steps = ldif.render(entries, _template_data(ctx, "role", "user", "password", ctx.now), parameter)
+                dns[parameter] = {ldif.normalize_dn(step.dn) for step in steps if step.how in ("add", "delete")}
         if parameters["username_template"]:
             usernames.check(parameters["username_template"])
         self._roles.save(ctx, view, Role(**parameters))
         undeleted = dns.get("creation_ldif", set()) - dns.get("deletion_ldif", set())
-        return Response(warnings=(_STAYS,) if undeleted else ())
+        return Response(warnings=(_UNDELETED_ENTRIES_WARNING,) if undeleted else ())
 
     # --- accounts
 
@@ -232,13 +232,13 @@ class LdapEngine:
         password = await new_password(ctx, config)
 
         def steps(text: str, member: str, ends: datetime) -> tuple[ldif.Step, ...]:
-            return ldif.filled(ldif.parse(text, member), _facts(ctx, role_name, name, password, ends), member)
+            return ldif.render(ldif.parse(text, member), _template_data(ctx, role_name, name, password, ends), member)
 
         async def make(context: ActContext) -> None:
             ends = context.lease_ends or ctx.now
             creation = steps(role.creation_ldif, "creation_ldif", ends)
             rollback = steps(role.rollback_ldif, "rollback_ldif", ends) if role.rollback_ldif else ()
-            await self._threads(_make, self._directory, config, creation, rollback, context.until)
+            await self._threads(_create_account, self._directory, config, creation, rollback, context.until)
 
         removal = [msgspec.to_builtins(step) for step in steps(role.deletion_ldif, "deletion_ldif", ctx.now)]
         dns = [step.dn for step in steps(role.creation_ldif, "creation_ldif", ctx.now) if step.how == "add"]
@@ -258,15 +258,15 @@ class LdapEngine:
             await self._libraries.revoke(context, view)
             return
         steps = msgspec.convert(context.private["steps"], tuple[ldif.Step, ...])
-        await self._threads.undo(_remove, self._directory, await load_config(view), steps)
+        await self._threads.undo(_delete_account, self._directory, await load_config(view), steps)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or the root password."""
         return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
 
 
-def _make(
-    directory: Directory, config: Config, steps: Sequence[ldif.Step], back: Sequence[ldif.Step], until: Deadline
+def _create_account(
+    directory: LdapClient, config: Config, steps: Sequence[ldif.Step], back: Sequence[ldif.Step], until: Deadline
 ) -> None:
     try:
         directory.run(config, steps, until)
@@ -275,15 +275,15 @@ def _make(
     except HoldfastError:
         if back:
             with contextlib.suppress(HoldfastError, NothingDone):
-                _remove(directory, config, back, until)
+                _delete_account(directory, config, back, until)
         raise
 
 
-def _remove(directory: Directory, config: Config, steps: Sequence[ldif.Step], until: Deadline) -> None:
+def _delete_account(directory: LdapClient, config: Config, steps: Sequence[ldif.Step], until: Deadline) -> None:
     directory.run(config, steps, until, undoing=True)
 
 
-def _facts(ctx: HandlerContext, role: str, name: str, password: str, ends: datetime) -> usernames.TemplateData:
+def _template_data(ctx: HandlerContext, role: str, name: str, password: str, ends: datetime) -> usernames.TemplateData:
     """Return the template data for an LDIF. Every value except the password is safe to use in a DN without escaping."""
     variables = {
         "Username": name,

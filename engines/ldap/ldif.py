@@ -24,7 +24,7 @@ PASSWORD = "Password"  # noqa: S105  (the name of a fact)
 EXPIRATION = "Expiration"
 """The prefix of the template variables whose values change once the lease's TTL is determined."""
 
-_HOW = ("add", "replace", "delete")
+_MODIFY_OPERATIONS = ("add", "replace", "delete")
 
 
 class Value(msgspec.Struct, frozen=True):
@@ -65,11 +65,11 @@ def parse(text: str, member: str) -> tuple[Entry, ...]:
     """Parse an LDIF template. Raises InvalidArgument that names the parameter `member`."""
     entries = tuple(_entry(lines, member) for lines in _blocks(text, member))
     if not entries:
-        _refuse(member, "contains no entry")
+        _reject(member, "contains no entry")
     return entries
 
 
-def decoded(text: str) -> str:
+def decode_if_base64(text: str) -> str:
     """Decode an LDIF that was base64-encoded to protect it from the shell. Return other input unchanged."""
     if ":" in text:
         return text
@@ -79,7 +79,7 @@ def decoded(text: str) -> str:
         return text
 
 
-def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str) -> tuple[Step, ...]:
+def render(entries: Sequence[Entry], facts: usernames.TemplateData, member: str) -> tuple[Step, ...]:
     """Render LDIF entries into operations. Raises InvalidArgument.
 
     A DN must not contain the password, which would need escaping and be publicly visible. It must not contain a random
@@ -87,7 +87,7 @@ def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str)
     """
 
     def refuse_random(_: int) -> NoReturn:
-        _refuse(member, "has a random value in a dn, so the entry could not be found again: use {{.Username}}")
+        _reject(member, "has a random value in a dn, so the entry could not be found again: use {{.Username}}")
 
     stable = {name: fact for name, fact in facts.more.items() if name != PASSWORD and not name.startswith(EXPIRATION)}
     for_dn = replace(facts, more=stable, random_bytes=refuse_random)
@@ -97,7 +97,7 @@ def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str)
         try:
             return base64.b64decode(text, validate=True) if of.encoded else text.encode()
         except (binascii.Error, ValueError):
-            _refuse(member, "has a base64 value that is not valid base64")
+            _reject(member, "has a base64 value that is not valid base64")
 
     return tuple(
         Step(
@@ -109,7 +109,7 @@ def filled(entries: Sequence[Entry], facts: usernames.TemplateData, member: str)
     )
 
 
-def same_dn(dn: str) -> str:
+def normalize_dn(dn: str) -> str:
     """Normalize a DN's letter case and spacing for comparison."""
     return re.sub(r"(?:(?<!\s)\s+)?([,=+])\s*", r"\1", dn).casefold()  # each run of spaces is scanned once
 
@@ -125,7 +125,7 @@ def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
             if line.strip() == "-":
                 lines.append(("-", Value("", encoded=False)))
             elif parsed is None or parsed["kind"] == "<":
-                _refuse(member, "has a line that is not of the form `attribute: value`")
+                _reject(member, "has a line that is not of the form `attribute: value`")
             elif parsed["name"].lower() != "version":
                 lines.append((parsed["name"], Value(parsed["value"], parsed["kind"] == ":")))
         if lines:
@@ -135,7 +135,7 @@ def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
 def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
     (name, dn), *rest = lines
     if name.lower() != "dn":
-        _refuse(member, "has an entry that does not begin with its dn")
+        _reject(member, "has an entry that does not begin with its dn")
     changetype = "add"
     if rest and rest[0][0].lower() == "changetype":
         changetype = rest.pop(0)[1].template.strip().lower()
@@ -152,7 +152,7 @@ def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
         )
     if changetype == "modify" and rest:
         return Entry(dn, changetype, tuple(_changes(deque(rest), member)))
-    return _refuse(member, "has an entry that is empty, or whose changetype is not add, modify or delete")
+    return _reject(member, "has an entry that is empty, or whose changetype is not add, modify or delete")
 
 
 def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
@@ -163,14 +163,14 @@ def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
         while lines and lines[0][0] != "-":
             name, value = lines.popleft()
             if name.lower() != expected:
-                _refuse(member, "changes an attribute other than the one that its operation line names")
+                _reject(member, "changes an attribute other than the one that its operation line names")
             values.append(value)
         if lines:
             lines.popleft()
-        if operation.lower() not in _HOW:
-            _refuse(member, f"has a modify operation other than {', '.join(_HOW)}")
+        if operation.lower() not in _MODIFY_OPERATIONS:
+            _reject(member, f"has a modify operation other than {', '.join(_MODIFY_OPERATIONS)}")
         yield Change(operation.lower(), attribute.template.strip(), tuple(values))
 
 
-def _refuse(member: str, what: str) -> NoReturn:
+def _reject(member: str, what: str) -> NoReturn:
     raise InvalidArgument(f"{member} {what}", field=member)

@@ -32,20 +32,20 @@ from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, re
 from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.ldap.directory import Directory
+from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.records import (
     LENT,
     LIBRARY,
     PASSWORD_LENGTH,
-    Lent,
+    CheckOut,
     Library,
+    account_path,
     load_config,
     new_password,
-    of_account,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 
-_MEMBERS: Mapping[str, Field] = {
+_PARAMETERS: Mapping[str, Field] = {
     "service_account_names": Texts(
         "The existing service accounts that can be checked out.", default=None, count_max=100
     ),
@@ -55,8 +55,10 @@ _MEMBERS: Mapping[str, Field] = {
         "Allow checking in an account that another client checked out.", default=None
     ),
 }
-_OUT: Mapping[str, Field] = {"ttl": Duration("The TTL of this check-out, if shorter than the library's.", default=0)}
-_IN: Mapping[str, Field] = {
+_CHECK_OUT_PARAMETERS: Mapping[str, Field] = {
+    "ttl": Duration("The TTL of this check-out, if shorter than the library's.", default=0)
+}
+_CHECK_IN_PARAMETERS: Mapping[str, Field] = {
     "service_account_names": Texts("The accounts to check in. Optional if only one is checked out.", count_max=100)
 }
 
@@ -64,7 +66,7 @@ _IN: Mapping[str, Field] = {
 class Libraries(Folder[Library]):
     """Handles `library` and its check-out, check-in and status endpoints."""
 
-    def __init__(self, directory: Directory, threads: Threads) -> None:
+    def __init__(self, directory: LdapClient, threads: Threads) -> None:
         super().__init__(LIBRARY, Library, "library", "The library's name.")
         self._directory = directory
         self._threads = threads
@@ -74,7 +76,7 @@ class Libraries(Folder[Library]):
         return (
             *self.record_paths(
                 OperationSpec(
-                    self.write, "Create or update the library. Omitted parameters keep their values.", _MEMBERS
+                    self.write, "Create or update the library. Omitted parameters keep their values.", _PARAMETERS
                 ),
                 "A library: a set of service accounts that can be checked out.",
                 several="The libraries.",
@@ -88,19 +90,31 @@ class Libraries(Folder[Library]):
             ),
             PathSpec(
                 "library/{name}/check-out",
-                {Operation.UPDATE: OperationSpec(self.check_out, "Check out an account.", _OUT, writes=True)},
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.check_out, "Check out an account.", _CHECK_OUT_PARAMETERS, writes=True
+                    )
+                },
                 "Checks out an account.",
                 captures=self.captures,
             ),
             PathSpec(
                 "library/{name}/check-in",
-                {Operation.UPDATE: OperationSpec(self.check_in, "Check in accounts that you checked out.", _IN)},
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.check_in, "Check in accounts that you checked out.", _CHECK_IN_PARAMETERS
+                    )
+                },
                 "Checks in accounts.",
                 captures=self.captures,
             ),
             PathSpec(
                 "library/manage/{name}/check-in",
-                {Operation.UPDATE: OperationSpec(self.check_in, "Check in accounts that any client checked out.", _IN)},
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.check_in, "Check in accounts that any client checked out.", _CHECK_IN_PARAMETERS
+                    )
+                },
                 "Forces the check-in of accounts.",
                 captures=self.captures,
             ),
@@ -135,7 +149,7 @@ class Libraries(Folder[Library]):
 
     async def _release(self, view: StorageView, accounts: Sequence[str]) -> None:
         for account in accounts:
-            if await find(view, of_account(LENT, account), Lent) is not None:
+            if await find(view, account_path(LENT, account), CheckOut) is not None:
                 raise FailedPrecondition(
                     "an account is checked out: check it in first at library/manage/<name>/check-in"
                 )
@@ -145,7 +159,7 @@ class Libraries(Folder[Library]):
         """Return each account's availability and, if it is checked out, its borrower."""
         statuses: dict[str, Any] = {}
         for account in (await self.load(ctx, view)).service_account_names:
-            checkout = await find(view, of_account(LENT, account), Lent)
+            checkout = await find(view, account_path(LENT, account), CheckOut)
             borrower = (
                 {"borrower_entity_id": checkout.entity, "borrower_client_token": checkout.token} if checkout else {}
             )
@@ -159,12 +173,12 @@ class Libraries(Folder[Library]):
         """Check out the first available account."""
         library, config = await self.load(ctx, view), await load_config(view)
         for account in library.service_account_names:
-            path = of_account(LENT, account)
-            if await find(view, path, Lent) is None:
+            path = account_path(LENT, account)
+            if await find(view, path, CheckOut) is None:
                 break
         else:
             raise InvalidArgument("no account is available: retry after one is checked in")
-        checkout = Lent(
+        checkout = CheckOut(
             id=ctx.random_bytes(12).hex(),
             library=ctx.fields["name"],
             entity=ctx.caller.entity_id,
@@ -196,17 +210,17 @@ class Libraries(Folder[Library]):
         managed = ctx.path.startswith(f"{LIBRARY}/manage/{ctx.fields['name']}/")  # a library can also be named "manage"
         any_borrower = library.disable_check_in_enforcement or managed
         named = ctx.data["service_account_names"]
-        checkouts: dict[str, Lent] = {}
+        checkouts: dict[str, CheckOut] = {}
         for account in named or library.service_account_names:
             if account not in library.service_account_names:
                 raise InvalidArgument("the library has no such account", field="service_account_names")
-            checkout = await find(view, of_account(LENT, account), Lent)
+            checkout = await find(view, account_path(LENT, account), CheckOut)
             if checkout is None:
                 continue
             if not checkout.given and ctx.now.timestamp() < checkout.since + LATE_S:
                 if named:
                     raise FailedPrecondition("a check-out of an account is in progress: retry in a minute")
-            elif any_borrower or _borrowed(ctx, checkout):
+            elif any_borrower or _is_borrower(ctx, checkout):
                 checkouts[account] = checkout
             elif named:
                 raise PermissionDenied("another client checked out this account, and only that client can check it in")
@@ -224,16 +238,16 @@ class Libraries(Folder[Library]):
 
         async def record(view: StorageView) -> None:
             for account, checkout in checkouts.items():
-                stored = await find(view, of_account(LENT, account), Lent)
+                stored = await find(view, account_path(LENT, account), CheckOut)
                 if stored is not None and stored.id == checkout.id:
-                    view.delete(of_account(LENT, account))
+                    view.delete(account_path(LENT, account))
 
         return Response(data={"check_ins": list(checkouts)}, act=Act(do=do, record=record))
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Check in the lease's account, unless it has already been checked in."""
-        path = of_account(LENT, context.private["account"])
-        checkout = await find(view, path, Lent)
+        path = account_path(LENT, context.private["account"])
+        checkout = await find(view, path, CheckOut)
         if checkout is None or checkout.id != context.private["lent"]:
             return
         config = await load_config(view)
@@ -243,7 +257,7 @@ class Libraries(Folder[Library]):
             view.delete(path)
 
 
-def _borrowed(ctx: HandlerContext, lent: Lent) -> bool:
+def _is_borrower(ctx: HandlerContext, lent: CheckOut) -> bool:
     """Return whether the caller is the borrower. A batch token has no accessor, so only its entity can match."""
     entity, token = ctx.caller.entity_id, ctx.caller.accessor
     return (bool(entity) and entity == lent.entity) or (bool(token) and token == lent.token)

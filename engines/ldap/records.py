@@ -4,7 +4,7 @@ config/root          the directory and the engine's bind credentials (`Config`)
 role/<name>          a dynamic role (`Role`)
 static-role/<name>   a static role (`StaticRole`)
 library/<name>       a set of accounts for check-out (`Library`)
-lent/<account>       a current check-out (`Lent`); the account name is hashed because it may contain any character
+lent/<account>       a current check-out (`CheckOut`); the account name is hashed because it may contain any character
 managed/<account>    the owner of an account's password: see `core/plugin/helpers/credentials/managed_accounts.py`
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
@@ -102,7 +102,7 @@ class Library(msgspec.Struct, frozen=True, kw_only=True):
     disable_check_in_enforcement: bool = False
 
 
-class Lent(msgspec.Struct, frozen=True, kw_only=True):
+class CheckOut(msgspec.Struct, frozen=True, kw_only=True):
     """The check-out of an account.
 
     id: identifies this check-out.
@@ -120,7 +120,7 @@ class Lent(msgspec.Struct, frozen=True, kw_only=True):
     given: bool = False
 
 
-def of_account(folder: str, username: str) -> str:
+def account_path(folder: str, username: str) -> str:
     """Return the storage path of an account's record. Account names are case-insensitive, as in LDAP."""
     return f"{folder}/{hashlib.sha256(username.casefold().encode()).hexdigest()}"
 

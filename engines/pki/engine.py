@@ -20,10 +20,16 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.pki import authorities, issuers, issuing, ocsp, reading, revoking, role, settings, tidying
+from holdfast.engines.pki import ca_generation as authorities
+from holdfast.engines.pki import config_endpoints as settings
+from holdfast.engines.pki import fetch as reading
+from holdfast.engines.pki import issue_sign as issuing
+from holdfast.engines.pki import issuers, ocsp, role
+from holdfast.engines.pki import revocation as revoking
+from holdfast.engines.pki import tidy as tidying
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme import paths as acme
-from holdfast.engines.pki.issuing import ROLES
+from holdfast.engines.pki.issue_sign import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.paths import managed_paths
 
@@ -64,14 +70,14 @@ class PkiEngine:
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke the certificate of a lease that has expired or was revoked."""
-        await revoking.end_of_lease(context, view)
+        await revoking.revoke_leased_certificate(context, view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""
         return (
-            await challenges.piece(context, view)
-            or await renewal.piece(self._hsm, self._planned, context, view)
-            or await tidying.piece(context, view)
+            await challenges.run_acme_step(context, view)
+            or await renewal.run_renewal_step(self._hsm, self._planned, context, view)
+            or await tidying.run_tidy_step(context, view)
             or await destroy_leftover(self._hsm, context, view)
         )
 
@@ -103,17 +109,19 @@ def _signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> Oper
 
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
     """Create or replace a role."""
-    new_role = role.made(ctx.data)
+    new_role = role.role_from_request(ctx.data)
     ROLES.save(ctx, view, new_role)
-    return Response(data=role.shown(new_role))
+    return Response(data=role.role_to_response(new_role))
 
 
 async def _patch_role(ctx: HandlerContext, view: StorageView) -> Response:
     """Update only the role parameters that the request contains."""
     current = await ROLES.existing(ctx, view)
-    updated = role.made({name: getattr(current, name) for name in role.MEMBERS} | role.sent(ctx.data))
+    updated = role.role_from_request(
+        {name: getattr(current, name) for name in role.ROLE_FIELDS} | role.provided_fields(ctx.data)
+    )
     ROLES.save(ctx, view, updated)
-    return Response(data=role.shown(updated))
+    return Response(data=role.role_to_response(updated))
 
 
 _PUBLIC = (
@@ -145,19 +153,27 @@ _PUBLIC = (
     _public("issuer/{issuer}/crl/delta/der", reading.delta_der, "An issuer's delta CRL, in DER."),
     _public("issuer/{issuer}/crl/delta/pem", reading.delta_pem, "An issuer's delta CRL, in PEM."),
     _path("issuers", "The issuers.", public=True, list=OperationSpec(issuers.list_issuers, "List the issuers.")),
-    _public("ocsp/{request...}", ocsp.ask, "The OCSP responder (RFC 6960): the revocation status of a certificate."),
+    _public(
+        "ocsp/{request...}",
+        ocsp.handle_request,
+        "The OCSP responder (RFC 6960): the revocation status of a certificate.",
+    ),
     _path(
         "ocsp",
         "The OCSP responder (RFC 6960): the revocation status of a certificate.",
         public=True,
         update=OperationSpec(
-            ocsp.ask, "Query the revocation status of a certificate.", ocsp.REQUEST, in_turn=False, reads=True
+            ocsp.handle_request,
+            "Query the revocation status of a certificate.",
+            ocsp.REQUEST,
+            in_turn=False,
+            reads=True,
         ),
     ),
 )
 
 _ISSUE = _signing(issuing.issue, "Generate a private key and issue a certificate for it.", issuing.ISSUE)
-_SIGN = _signing(issuing.sign_request, "Sign a CSR.", issuing.SIGN)
+_SIGN = _signing(issuing.sign_csr, "Sign a CSR.", issuing.SIGN)
 _VERBATIM = _signing(issuing.sign_verbatim, "Sign a CSR verbatim, without checking its names.", issuing.SIGN_VERBATIM)
 
 _CERTIFICATES = (
@@ -184,36 +200,36 @@ _CERTIFICATES = (
         "certs/revoked", "The revoked certificates.", list=OperationSpec(revoking.list_revoked, "List serial numbers.")
     ),
     *ROLES.record_paths(
-        _update(_write_role, "Create or replace a role.", role.MEMBERS),
+        _update(_write_role, "Create or replace a role.", role.ROLE_FIELDS),
         "A role: the rules for issuing certificates.",
-        patch=_update(_patch_role, "Update part of a role.", role.CHANGES),
+        patch=_update(_patch_role, "Update part of a role.", role.PATCH_FIELDS),
     ),
 )
 
 _ROOT = _update(authorities.generate_root, "Generate a self-signed root CA.", authorities.ROOT)
-_REQUEST = _update(
-    authorities.generate_request, "Generate a key and a CSR for an intermediate CA.", authorities.REQUEST
+_GENERATE_CSR = _update(
+    authorities.generate_csr, "Generate a key and a CSR for an intermediate CA.", authorities.REQUEST
 )
 _INTERMEDIATE = _update(authorities.sign_intermediate, "Sign the CSR of an intermediate CA.", authorities.INTERMEDIATE)
-_BRING = _update(issuers.bring, "Import CA certificates and keys.", issuers.BUNDLE)
-_SIGNED = _update(issuers.bring, "Import the signed certificate of an intermediate CA.", issuers.SIGNED)
+_IMPORT_BUNDLE = _update(issuers.import_bundle, "Import CA certificates and keys.", issuers.BUNDLE)
+_SET_SIGNED = _update(issuers.import_bundle, "Import the signed certificate of an intermediate CA.", issuers.SIGNED)
 
 _AUTHORITIES = (
     _path("root/generate/{kind}", "Generates root CAs.", update=_ROOT),
     _path("root/rotate/{kind}", "Generates an additional root CA, for rotation.", update=_ROOT),
     _path("issuers/generate/root/{kind}", "Generates root CAs.", update=_ROOT),
     _path("root", "All issuers.", sudo=True, delete=_update(issuers.remove_all, "Delete all issuers and keys.")),
-    _path("intermediate/generate/{kind}", "Generates CSRs for intermediate CAs.", update=_REQUEST),
-    _path("issuers/generate/intermediate/{kind}", "Generates CSRs for intermediate CAs.", update=_REQUEST),
+    _path("intermediate/generate/{kind}", "Generates CSRs for intermediate CAs.", update=_GENERATE_CSR),
+    _path("issuers/generate/intermediate/{kind}", "Generates CSRs for intermediate CAs.", update=_GENERATE_CSR),
     _path(
         "intermediate/cross-sign",
         "Generates a CSR for an existing key, for cross-signing.",
         update=_update(authorities.cross_sign, "Generate a CSR for cross-signing.", authorities.REQUEST),
     ),
-    _path("intermediate/set-signed", "Imports signed intermediate CA certificates.", update=_SIGNED),
-    _path("issuers/import/cert", "Imports CA certificates.", update=_BRING),
-    _path("issuers/import/bundle", "Imports CA certificates and keys.", update=_BRING),
-    _path("config/ca", "Imports CA certificates and keys.", update=_BRING),
+    _path("intermediate/set-signed", "Imports signed intermediate CA certificates.", update=_SET_SIGNED),
+    _path("issuers/import/cert", "Imports CA certificates.", update=_IMPORT_BUNDLE),
+    _path("issuers/import/bundle", "Imports CA certificates and keys.", update=_IMPORT_BUNDLE),
+    _path("config/ca", "Imports CA certificates and keys.", update=_IMPORT_BUNDLE),
     _path("root/sign-intermediate", "Signs intermediate CAs.", update=_INTERMEDIATE),
     _path("issuer/{issuer}/sign-intermediate", "Signs intermediate CAs with a specific issuer.", update=_INTERMEDIATE),
     _path("issuer/{issuer}/revoke", "Revokes an issuer.", update=_update(revoking.revoke_issuer, "Revoke the issuer.")),
@@ -221,8 +237,8 @@ _AUTHORITIES = (
         "issuer/{issuer}",
         "An issuer and its settings.",
         read=OperationSpec(issuers.read, "Read the issuer."),
-        update=_update(issuers.change, "Update the issuer.", issuers.CHANGES),
-        patch=_update(issuers.change, "Update the issuer.", issuers.CHANGES),
+        update=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
+        patch=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
         delete=_update(issuers.remove, "Delete the issuer, but not its key."),
     ),
     _path("keys", "The keys.", list=OperationSpec(issuers.list_keys, "List the keys.")),
@@ -278,7 +294,7 @@ _SETTINGS = (
         "config/urls",
         "The issuer, CRL and OCSP URLs that certificates contain.",
         read=OperationSpec(settings.read_urls, "Read the URLs."),
-        update=_update(settings.write_urls, "Update the URLs.", settings.PLACES),
+        update=_update(settings.write_urls, "Update the URLs.", settings.URL_FIELDS),
     ),
     _path(
         "config/crl",
@@ -305,7 +321,7 @@ _SETTINGS = (
     _path(
         "tidy",
         "Removes expired certificates and revocations.",
-        update=_update(tidying.begin, "Start a tidy operation.", tidying.WHAT),
+        update=_update(tidying.begin, "Start a tidy operation.", tidying.TIDY_FIELDS),
     ),
     _path(
         "tidy-cancel", "Cancels a tidy operation.", update=_update(tidying.cancel, "Cancel the running tidy operation.")
@@ -316,7 +332,7 @@ _SETTINGS = (
     _path(
         "config/auto-tidy",
         "The configuration of automatic tidying.",
-        read=OperationSpec(tidying.read_automatic, "Read the auto-tidy configuration."),
-        update=_update(tidying.write_automatic, "Update the auto-tidy configuration.", tidying.AUTOMATIC),
+        read=OperationSpec(tidying.read_auto_tidy, "Read the auto-tidy configuration."),
+        update=_update(tidying.write_auto_tidy, "Update the auto-tidy configuration.", tidying.AUTO_TIDY_FIELDS),
     ),
 )

@@ -12,9 +12,10 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView, Text, Texts
-from holdfast.engines.pki import forms, keys, records
-from holdfast.engines.pki.records import ISSUERS_MAX, USAGES, Index, Issuer, Key, Known, Urls
-from holdfast.engines.pki.signing import URLS
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys, records
+from holdfast.engines.pki.issuance import URLS
+from holdfast.engines.pki.records import ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 NAME = Text(
@@ -22,7 +23,7 @@ NAME = Text(
     pattern=r"[\w.-]*",
     rule="letters, digits, dots, dashes and underscores",
 )
-PLACES: Mapping[str, Field] = {name: Texts(f"The URLs of the {name.replace('_', ' ')}.") for name in URLS}
+URL_FIELDS: Mapping[str, Field] = {name: Texts(f"The URLs of the {name.replace('_', ' ')}.") for name in URLS}
 BUNDLE: Mapping[str, Field] = {
     "pem_bundle": Text(
         "Certificates and private keys, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True, secret=True
@@ -34,7 +35,7 @@ SIGNED: Mapping[str, Field] = {
         "The signed certificate and its CA chain, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
     ),
 }
-CHANGES: Mapping[str, Field] = {
+UPDATE_FIELDS: Mapping[str, Field] = {
     "issuer_name": Text(
         "A name that can be used instead of the id.", pattern=NAME.pattern, rule=NAME.rule, default=None
     ),
@@ -58,23 +59,23 @@ CHANGES: Mapping[str, Field] = {
 
 async def add_key(ctx: HandlerContext, view: StorageView, private: bytes, name: str) -> str:
     """Store a key and return its id. If the mount already has the key, return the existing id."""
-    index = await records.index(view)
+    index = await records.load_index(view)
     public = keys.public_of(private)
     fingerprint = keys.fingerprint(public)
     for key_id, entry in index.keys.items():
         if entry.fingerprint == fingerprint:
             return key_id
     _check_name(name, index.keys, "key_name")
-    key_id, (kind, _) = records.new_id(ctx), keys.kind_of(keys.load_public(public))
+    key_id, (kind, _) = records.new_id(ctx), keys.type_and_bits(keys.load_public(public))
     records.save(view, f"keys/{key_id}", Key(private=private, type=kind))
-    entry = Known(name=name, fingerprint=fingerprint)
-    _change(view, index, keys={**index.keys, key_id: entry}, key=index.key or key_id)
+    entry = IndexEntry(name=name, fingerprint=fingerprint)
+    _update_index(view, index, keys={**index.keys, key_id: entry}, key=index.key or key_id)
     return key_id
 
 
 async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, key_id: str, name: str = "") -> str:
     """Store an issuer and return its id. If the mount already has the certificate, return the existing id."""
-    index = await records.index(view)
+    index = await records.load_index(view)
     fingerprint = hashlib.sha256(certificate).digest()
     for issuer_id, entry in index.issuers.items():
         if entry.fingerprint == fingerprint:
@@ -82,22 +83,24 @@ async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, key_id
     _check_name(name, index.issuers, "issuer_name")
     issuer_id = records.new_id(ctx)
     parsed = x509.load_der_x509_certificate(certificate)
-    entry = Known(name=name, key_id=key_id, serial=forms.colons(parsed.serial_number), fingerprint=fingerprint)
+    entry = IndexEntry(
+        name=name, key_id=key_id, serial=forms.format_serial(parsed.serial_number), fingerprint=fingerprint
+    )
     default = issuer_id if key_id and (index.follows or not index.issuer) else index.issuer
     records.save(
         view,
         f"issuers/{issuer_id}",
-        Issuer(certificate=certificate, authority=records.authority_of(parsed), key_id=key_id),
+        Issuer(certificate=certificate, authority=records.ca_identifier(parsed), key_id=key_id),
     )
-    _change(view, index, issuers={**index.issuers, issuer_id: entry}, issuer=default)
-    await _arrange(view, await records.index(view))
+    _update_index(view, index, issuers={**index.issuers, issuer_id: entry}, issuer=default)
+    await _rebuild_chains(view, await records.load_index(view))
     return issuer_id
 
 
-async def bring(ctx: HandlerContext, view: StorageView) -> Response:
+async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
     """Import the CA certificates and private keys in a PEM bundle."""
     field = "pem_bundle" if "pem_bundle" in ctx.data else "certificate"
-    before = await records.index(view)
+    before = await records.load_index(view)
     pem_blocks = forms.blocks(ctx.data[field], field)
     key_ids = [
         await add_key(ctx, view, keys.read_pem(block, field), "")
@@ -109,14 +112,14 @@ async def bring(ctx: HandlerContext, view: StorageView) -> Response:
         if label != "CERTIFICATE":
             continue
         certificate = forms.read_certificate(block, field)
-        _check_authority(certificate, field)
+        _check_is_ca(certificate, field)
         fingerprint = keys.fingerprint(keys.public_der(certificate.public_key()))
-        index = await records.index(view)
+        index = await records.load_index(view)
         key_id = next((id_ for id_, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
         issuer_ids.append(await add(ctx, view, certificate.public_bytes(Encoding.DER), key_id))
     if not issuer_ids and not key_ids:
         raise InvalidArgument(f"{field} contains neither a certificate nor a private key", field=field)
-    after = await records.index(view)
+    after = await records.load_index(view)
     return Response(
         data={
             "imported_issuers": [id_ for id_ in dict.fromkeys(issuer_ids) if id_ not in before.issuers] or None,
@@ -129,7 +132,7 @@ async def bring(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def list_issuers(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    index = await records.index(view)
+    index = await records.load_index(view)
     if not index.issuers:
         raise NotFound("there are no issuers")
     info = {
@@ -145,34 +148,34 @@ async def list_issuers(ctx: HandlerContext, view: StorageView) -> Response:  # n
 
 
 async def list_keys(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    index = await records.index(view)
+    index = await records.load_index(view)
     if not index.keys:
         raise NotFound("there are no keys")
     info = {key_id: {"key_name": entry.name, "is_default": key_id == index.key} for key_id, entry in index.keys.items()}
     return Response(data={"keys": sorted(info), "key_info": info})
 
 
-async def found(ctx: HandlerContext, view: StorageView) -> tuple[str, Issuer]:
+async def issuer_from_path(ctx: HandlerContext, view: StorageView) -> tuple[str, Issuer]:
     """Return the id and record of the issuer in the path, or of the default. Raise NotFound if it does not exist."""
     try:
-        return await records.issuer_of(view, ctx.fields.get("issuer", "default"))
+        return await records.resolve_issuer(view, ctx.fields.get("issuer", "default"))
     except InvalidArgument as error:
         raise NotFound(error.message) from None
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an issuer and its settings."""
-    return Response(data=await _shown(view, *await found(ctx, view)))
+    return Response(data=await _issuer_to_response(view, *await issuer_from_path(ctx, view)))
 
 
-async def change(ctx: HandlerContext, view: StorageView) -> Response:
+async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Update only the issuer settings that the request contains."""
-    issuer_id, issuer = await found(ctx, view)
-    data, index = ctx.data, await records.index(view)
+    issuer_id, issuer = await issuer_from_path(ctx, view)
+    data, index = ctx.data, await records.load_index(view)
     if data["issuer_name"] is not None and data["issuer_name"] != index.issuers[issuer_id].name:
         _check_name(data["issuer_name"], index.issuers, "issuer_name")
         entry = msgspec.structs.replace(index.issuers[issuer_id], name=data["issuer_name"])
-        _change(view, index, issuers={**index.issuers, issuer_id: entry})
+        _update_index(view, index, issuers={**index.issuers, issuer_id: entry})
     changes: dict[str, Any] = {}
     if data["leaf_not_after_behavior"]:
         changes["beyond"] = data["leaf_not_after_behavior"]
@@ -180,7 +183,7 @@ async def change(ctx: HandlerContext, view: StorageView) -> Response:
         changes["usage"] = tuple(sorted({*data["usage"], "read-only"}))
     if data["manual_chain"] is not None:
         changes["manual"] = tuple(
-            _must(records.resolve(index.issuers, reference, index.issuer)) for reference in data["manual_chain"]
+            _require_id(records.resolve(index.issuers, reference, index.issuer)) for reference in data["manual_chain"]
         )
         if changes["manual"] and changes["manual"][0] != issuer_id:
             raise InvalidArgument("manual_chain must begin with the issuer itself", field="manual_chain")
@@ -193,33 +196,33 @@ async def change(ctx: HandlerContext, view: StorageView) -> Response:
         )
         changes["urls"] = None if urls == Urls() else urls
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, **changes))
-    await _arrange(view, await records.index(view))
-    return Response(data=await _shown(view, issuer_id, await _load(view, issuer_id)))
+    await _rebuild_chains(view, await records.load_index(view))
+    return Response(data=await _issuer_to_response(view, issuer_id, await _load(view, issuer_id)))
 
 
 async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete an issuer, but not its key."""
-    index = await records.index(view)
+    index = await records.load_index(view)
     issuer_id = records.resolve(index.issuers, ctx.fields["issuer"], index.issuer)
     if not issuer_id:
         return Response()
     view.delete(f"issuers/{issuer_id}")
     remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id != issuer_id}
     was_default = index.issuer == issuer_id
-    _change(view, index, issuers=remaining, issuer="" if was_default else index.issuer)
-    await _arrange(view, await records.index(view))
+    _update_index(view, index, issuers=remaining, issuer="" if was_default else index.issuer)
+    await _rebuild_chains(view, await records.load_index(view))
     warning = "the default issuer was deleted: choose another one at config/issuers"
     return Response(warnings=(warning,) if was_default and remaining else ())
 
 
 async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """Permanently delete all issuers and keys."""
-    index = await records.index(view)
+    index = await records.load_index(view)
     for id_ in index.issuers:
         view.delete(f"issuers/{id_}")
     for id_ in index.keys:
         view.delete(f"keys/{id_}")
-    _change(view, index, issuers={}, keys={}, issuer="", key="")
+    _update_index(view, index, issuers={}, keys={}, issuer="", key="")
     return Response(
         warnings=("all issuers and keys were deleted: the certificates that they signed can no longer be revoked",)
     )
@@ -227,33 +230,33 @@ async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:  # noq
 
 async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a key's metadata, never the private key."""
-    index = await records.index(view)
-    return await _described(view, records.resolve(index.keys, ctx.fields["key"], index.key))
+    index = await records.load_index(view)
+    return await _key_response(view, records.resolve(index.keys, ctx.fields["key"], index.key))
 
 
 async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
-    index = await records.index(view)
-    key_id = _must(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
+    index = await records.load_index(view)
+    key_id = _require_id(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
     if ctx.data["key_name"] != index.keys[key_id].name:
         _check_name(ctx.data["key_name"], index.keys, "key_name")
         entry = msgspec.structs.replace(index.keys[key_id], name=ctx.data["key_name"])
-        _change(view, index, keys={**index.keys, key_id: entry})
-    return await _described(view, key_id)
+        _update_index(view, index, keys={**index.keys, key_id: entry})
+    return await _key_response(view, key_id)
 
 
-async def _described(view: StorageView, key_id: str) -> Response:
+async def _key_response(view: StorageView, key_id: str) -> Response:
     key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
     if key is None:
         raise NotFound("the mount has no such key")
     public = keys.load_public(keys.public_of(key.private))
     subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
-    name = (await records.index(view)).keys[key_id].name
+    name = (await records.load_index(view)).keys[key_id].name
     return Response(data={"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": subject_key_id})
 
 
 async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete a key, unless an issuer uses it."""
-    index = await records.index(view)
+    index = await records.load_index(view)
     key_id = records.resolve(index.keys, ctx.fields["key"], index.key)
     if not key_id:
         return Response()
@@ -261,7 +264,7 @@ async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:
         raise FailedPrecondition("an issuer signs with this key: delete the issuer first")
     view.delete(f"keys/{key_id}")
     remaining = {other_id: entry for other_id, entry in index.keys.items() if other_id != key_id}
-    _change(view, index, keys=remaining, key="" if index.key == key_id else index.key)
+    _update_index(view, index, keys=remaining, key="" if index.key == key_id else index.key)
     return Response()
 
 
@@ -269,40 +272,40 @@ async def import_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Import a PEM private key."""
     private = keys.read_pem(ctx.data["pem_bundle"], "pem_bundle")
     key_id = await add_key(ctx, view, private, ctx.data["key_name"])
-    entry = (await records.index(view)).keys[key_id]
-    kind, _ = keys.kind_of(keys.load(private).public_key())
+    entry = (await records.load_index(view)).keys[key_id]
+    kind, _ = keys.type_and_bits(keys.load(private).public_key())
     return Response(data={"key_id": key_id, "key_name": entry.name, "key_type": kind})
 
 
 async def read_defaults(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """Return the default issuer's id, and whether new issuers become the default."""
-    index = await records.index(view)
+    index = await records.load_index(view)
     return Response(data={"default": index.issuer, "default_follows_latest_issuer": index.follows})
 
 
 async def write_defaults(ctx: HandlerContext, view: StorageView) -> Response:
-    index = await records.index(view)
+    index = await records.load_index(view)
     follows = ctx.data["default_follows_latest_issuer"]
     issuer = records.resolve(index.issuers, ctx.data["default"], index.issuer) if ctx.data["default"] else index.issuer
     if ctx.data["default"]:
-        _must(issuer, "default")
-    _change(view, index, issuer=issuer, follows=index.follows if follows is None else follows)
+        _require_id(issuer, "default")
+    _update_index(view, index, issuer=issuer, follows=index.follows if follows is None else follows)
     return await read_defaults(ctx, view)
 
 
 async def read_default_key(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """Return the default key's id."""
-    return Response(data={"default": (await records.index(view)).key})
+    return Response(data={"default": (await records.load_index(view)).key})
 
 
 async def write_default_key(ctx: HandlerContext, view: StorageView) -> Response:
-    index = await records.index(view)
-    _change(view, index, key=_must(records.resolve(index.keys, ctx.data["default"], index.key), "default"))
+    index = await records.load_index(view)
+    _update_index(view, index, key=_require_id(records.resolve(index.keys, ctx.data["default"], index.key), "default"))
     return await read_default_key(ctx, view)
 
 
-async def _shown(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
-    entry, urls = (await records.index(view)).issuers[issuer_id], issuer.urls or Urls()
+async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
+    entry, urls = (await records.load_index(view)).issuers[issuer_id], issuer.urls or Urls()
     return {
         "issuer_id": issuer_id,
         "issuer_name": entry.name,
@@ -319,7 +322,7 @@ async def _shown(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str,
     }
 
 
-async def _arrange(view: StorageView, there: Index) -> None:
+async def _rebuild_chains(view: StorageView, there: Index) -> None:
     """Rebuild the CA chain of every issuer after an issuer was added, changed or deleted."""
     by_id = {issuer_id: await _load(view, issuer_id) for issuer_id in there.issuers}
     parsed = {issuer_id: x509.load_der_x509_certificate(issuer.certificate) for issuer_id, issuer in by_id.items()}
@@ -344,7 +347,7 @@ def _chain(first: str, parsed: Mapping[str, x509.Certificate]) -> Sequence[str]:
             (
                 issuer_id
                 for issuer_id, other in parsed.items()
-                if issuer_id not in chain and _signed(certificate, other)
+                if issuer_id not in chain and _is_issued_by(certificate, other)
             ),
             None,
         )
@@ -354,7 +357,7 @@ def _chain(first: str, parsed: Mapping[str, x509.Certificate]) -> Sequence[str]:
     return chain
 
 
-def _signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature):
@@ -362,7 +365,7 @@ def _signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     return True
 
 
-def _check_authority(certificate: x509.Certificate, field: str) -> None:
+def _check_is_ca(certificate: x509.Certificate, field: str) -> None:
     try:
         is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
@@ -371,7 +374,7 @@ def _check_authority(certificate: x509.Certificate, field: str) -> None:
         raise InvalidArgument(f"{field} contains a certificate that is not a CA certificate", field=field)
 
 
-def _check_name(name: str, known: Mapping[str, Known], field: str) -> None:
+def _check_name(name: str, known: Mapping[str, IndexEntry], field: str) -> None:
     if len(known) >= ISSUERS_MAX:
         raise FailedPrecondition(f"the mount has reached its limit of {ISSUERS_MAX} issuers or keys: delete some")
     if name == "default":
@@ -380,11 +383,11 @@ def _check_name(name: str, known: Mapping[str, Known], field: str) -> None:
         raise InvalidArgument(f"{field} is already in use", field=field)
 
 
-def _change(view: StorageView, there: Index, **changes: Any) -> None:
+def _update_index(view: StorageView, there: Index, **changes: Any) -> None:
     records.save(view, "index", msgspec.structs.replace(there, **changes))
 
 
-def _must(found: str, field: str = "manual_chain") -> str:
+def _require_id(found: str, field: str = "manual_chain") -> str:
     if not found:
         raise InvalidArgument(f"{field} names an issuer or key that does not exist in this mount", field=field)
     return found

@@ -18,8 +18,8 @@ from cryptography.hazmat.primitives.serialization import (
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
-USUAL = "rsa"
-KEY_TYPES = (USUAL, "ec", "ed25519")
+DEFAULT_KEY_TYPE = "rsa"
+KEY_TYPES = (DEFAULT_KEY_TYPE, "ec", "ed25519")
 BITS = {"rsa": (2048, 3072, 4096, 8192), "ec": (256, 224, 384, 521), "ed25519": (0,)}
 """The supported sizes of each key type. The first is the default."""
 
@@ -33,7 +33,7 @@ _CURVES: dict[int, type[ec.EllipticCurve]] = {
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 
 
-def bits_of(key_type: str, bits: int) -> int:
+def resolve_key_bits(key_type: str, bits: int) -> int:
     """Return `bits`, or the key type's default if it is 0. Raise InvalidArgument for an unsupported size."""
     if not bits:
         return BITS[key_type][0]
@@ -46,13 +46,13 @@ def bits_of(key_type: str, bits: int) -> int:
 def new_key(key_type: str, bits: int) -> bytes:
     """Generate a private key and return it as PKCS #8 DER."""
     if key_type == "rsa":
-        return encoded(rsa.generate_private_key(65537, bits))
+        return to_pkcs8(rsa.generate_private_key(65537, bits))
     if key_type == "ec":
-        return encoded(ec.generate_private_key(_CURVES[bits]()))
-    return encoded(ed25519.Ed25519PrivateKey.generate())
+        return to_pkcs8(ec.generate_private_key(_CURVES[bits]()))
+    return to_pkcs8(ed25519.Ed25519PrivateKey.generate())
 
 
-def encoded(key: PrivateKey) -> bytes:
+def to_pkcs8(key: PrivateKey) -> bytes:
     """Encode a private key as PKCS #8 DER."""
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
@@ -76,20 +76,20 @@ def read_pem(text: str, field: str) -> bytes:
     if not isinstance(key, PrivateKey):
         raise InvalidArgument(f"{field} must contain an RSA, EC or Ed25519 key", field=field)
     check_public(key.public_key(), field)
-    return encoded(key)
+    return to_pkcs8(key)
 
 
 def check_public(key: PublicKeyTypes, field: str) -> None:
     """Raise InvalidArgument if the key's type or size is unsupported."""
     if isinstance(key, rsa.RSAPublicKey) and not 2048 <= key.key_size <= 8192:
         raise InvalidArgument(f"an RSA key in {field} must have 2048 to 8192 bits", field=field)
-    if kind_of(key) == ("", 0):
+    if type_and_bits(key) == ("", 0):
         raise InvalidArgument(
             f"{field} must contain an RSA key, an EC key on a NIST curve, or an Ed25519 key", field=field
         )
 
 
-def kind_of(key: PublicKeyTypes) -> tuple[str, int]:
+def type_and_bits(key: PublicKeyTypes) -> tuple[str, int]:
     """Return a public key's type and size, or ("", 0) if the type is unsupported."""
     if isinstance(key, rsa.RSAPublicKey):
         return "rsa", key.key_size
@@ -114,7 +114,7 @@ def load_public(der: bytes) -> PublicKeyTypes:
     return load_der_public_key(der)
 
 
-def shown(private: bytes, *, pem: bool, pkcs8: bool) -> bytes:
+def export_private_key(private: bytes, *, pem: bool, pkcs8: bool) -> bytes:
     """Encode a private key for a response, in the traditional OpenSSL format or PKCS #8 (always for Ed25519)."""
     key = load(private)
     traditional = not pkcs8 and not isinstance(key, ed25519.Ed25519PrivateKey)
@@ -127,6 +127,6 @@ def fingerprint(public: bytes) -> bytes:
     return hashlib.sha256(public).digest()
 
 
-def signing(private: bytes) -> CertificateIssuerPrivateKeyTypes:
+def load_signing_key(private: bytes) -> CertificateIssuerPrivateKeyTypes:
     """Load a PKCS #8 private key for signing certificates."""
     return load(private)

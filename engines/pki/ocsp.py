@@ -12,7 +12,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
-from holdfast.engines.pki import certificates, forms, keys, records
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys, records
+from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.records import Certificate, Issuer
 
 REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
@@ -20,7 +22,7 @@ REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", b
 CONTENT_TYPE = "application/ocsp-response"
 
 
-async def ask(ctx: HandlerContext, view: StorageView) -> Response:
+async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     """Respond to an OCSP request, sent in the body or as base64 in the path."""
     text = ctx.fields.get("request", "")
     try:
@@ -28,31 +30,33 @@ async def ask(ctx: HandlerContext, view: StorageView) -> Response:
         request = ocsp.load_der_ocsp_request(request_der)
         issuer_hashes, serial = (request.issuer_name_hash, request.issuer_key_hash), request.serial_number
         _ = request.hash_algorithm, request.extensions  # force parsing, to reject malformed requests here
-    except (*forms.UNREADABLE, NotImplementedError):  # NotImplementedError: a multi-certificate request
-        return _refused(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
-    settings = (await records.settings(view)).crl
-    issuer = None if settings.ocsp_disabled else await _issuer(view, request, issuer_hashes)
+    except (*forms.PARSE_ERRORS, NotImplementedError):  # NotImplementedError: a multi-certificate request
+        return _error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+    settings = (await records.load_settings(view)).crl
+    issuer = None if settings.ocsp_disabled else await _find_issuer(view, request, issuer_hashes)
     if issuer is None:
-        return _refused(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    record = await records.find(view, f"certs/{forms.dashes(serial)}", Certificate) if 0 < serial < 1 << 160 else None
+        return _error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+    record = (
+        await records.find(view, f"certs/{forms.serial_key(serial)}", Certificate) if 0 < serial < 1 << 160 else None
+    )
     revoked = record.revoked if record is not None and record.authority == issuer.authority else 0
     now = int(ctx.now.timestamp())
-    private = await records.private_of(view, issuer)
+    private = await records.load_private_key(view, issuer)
     body = await ctx.compute(
-        _answer, request_der, issuer.certificate, private, revoked, now, now + settings.ocsp_expiry_s
+        _sign_response, request_der, issuer.certificate, private, revoked, now, now + settings.ocsp_expiry_s
     )
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 
 
-def _refused(status: ocsp.OCSPResponseStatus) -> Response:
+def _error_response(status: ocsp.OCSPResponseStatus) -> Response:
     body = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
     code = 400 if status is ocsp.OCSPResponseStatus.MALFORMED_REQUEST else 401
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body, status=code))
 
 
-async def _issuer(view: StorageView, request: ocsp.OCSPRequest, asked: tuple[bytes, bytes]) -> Issuer | None:
-    for issuer_id in (await records.index(view)).issuers:
-        issuer = await records.kept(view, f"issuers/{issuer_id}", Issuer)
+async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, asked: tuple[bytes, bytes]) -> Issuer | None:
+    for issuer_id in (await records.load_index(view)).issuers:
+        issuer = await records.find_cached(view, f"issuers/{issuer_id}", Issuer)
         if issuer is None or not issuer.key_id or "ocsp-signing" not in issuer.usage:
             continue
         ca_cert = x509.load_der_x509_certificate(issuer.certificate)
@@ -67,7 +71,7 @@ async def _issuer(view: StorageView, request: ocsp.OCSPRequest, asked: tuple[byt
     return None
 
 
-def _answer(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int, ends: int) -> bytes:
+def _sign_response(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int, ends: int) -> bytes:
     request, ca_cert = ocsp.load_der_ocsp_request(asked), x509.load_der_x509_certificate(issuer)
     builder = (
         ocsp.OCSPResponseBuilder()
@@ -87,7 +91,7 @@ def _answer(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int,
     for extension in request.extensions:
         if extension.oid == x509.OCSPNonce.oid:
             builder = builder.add_extension(extension.value, critical=False)
-    key = keys.signing(private)
+    key = keys.load_signing_key(private)
     return builder.sign(key, certificates.digest(key, 0)).public_bytes(Encoding.DER)
 
 

@@ -93,7 +93,7 @@ class Settings(Record, frozen=True, kw_only=True):
     aia_path: str = ""
 
 
-class Known(msgspec.Struct, frozen=True, kw_only=True):
+class IndexEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The index entry of an issuer or a key.
 
     key_id, serial: set for issuers only. key_id is "" if the issuer's private key is not in this mount.
@@ -112,8 +112,8 @@ class Index(Record, frozen=True, kw_only=True):
     follows: whether each new issuer becomes the default.
     """
 
-    issuers: dict[str, Known] = {}
-    keys: dict[str, Known] = {}
+    issuers: dict[str, IndexEntry] = {}
+    keys: dict[str, IndexEntry] = {}
     issuer: str = ""
     key: str = ""
     follows: bool = False
@@ -169,7 +169,7 @@ class Certificate(Record, frozen=True, kw_only=True):
     account: str = ""
 
 
-async def kept(view: StorageView, path: str, kind: type[T]) -> T | None:
+async def find_cached(view: StorageView, path: str, kind: type[T]) -> T | None:
     """Like `find`, but cached. Use it for small, frequently read records that contain no secret."""
     return await view.parsed(path, _PARSERS[kind])
 
@@ -181,29 +181,29 @@ def _parser(kind: type[Any]) -> Any:
 _PARSERS: dict[type[Any], Any] = {kind: _parser(kind) for kind in (Index, Settings, Issuer)}
 
 
-async def index(view: StorageView) -> Index:
+async def load_index(view: StorageView) -> Index:
     """Return the index of issuers and keys."""
-    return await kept(view, "index", Index) or Index()
+    return await find_cached(view, "index", Index) or Index()
 
 
-async def settings(view: StorageView) -> Settings:
+async def load_settings(view: StorageView) -> Settings:
     """Return the mount's configuration."""
-    return await kept(view, "settings", Settings) or Settings()
+    return await find_cached(view, "settings", Settings) or Settings()
 
 
-def resolve(known: dict[str, Known], reference: str, default: str) -> str:
+def resolve(known: dict[str, IndexEntry], reference: str, default: str) -> str:
     """Resolve an id, a name or "default" to an id. Return "" if nothing matches."""
     if reference == "default":
         return default
     return reference if reference in known else next((i for i, entry in known.items() if entry.name == reference), "")
 
 
-async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple[str, Issuer]:
+async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> tuple[str, Issuer]:
     """Return the id and the record of the referenced issuer.
 
     Raise InvalidArgument if the issuer does not exist or cannot be used for `usage`.
     """
-    mount_index = await index(view)
+    mount_index = await load_index(view)
     issuer_id = resolve(mount_index.issuers, reference, mount_index.issuer)
     if not issuer_id:
         raise InvalidArgument(
@@ -212,7 +212,7 @@ async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple
             else "the mount has no such issuer",
             field="issuer_ref",
         )
-    issuer = await kept(view, f"issuers/{issuer_id}", Issuer)
+    issuer = await find_cached(view, f"issuers/{issuer_id}", Issuer)
     assert issuer is not None, "the index names what is there"
     if usage and usage not in issuer.usage:
         raise InvalidArgument(
@@ -223,7 +223,7 @@ async def issuer_of(view: StorageView, reference: str, usage: str = "") -> tuple
     return issuer_id, issuer
 
 
-async def private_of(view: StorageView, issuer: Issuer) -> bytes:
+async def load_private_key(view: StorageView, issuer: Issuer) -> bytes:
     """Return an issuer's private key. Raise InvalidArgument if the key is not in this mount."""
     key = await find(view, f"keys/{issuer.key_id}", Key) if issuer.key_id else None
     if key is None:
@@ -233,7 +233,7 @@ async def private_of(view: StorageView, issuer: Issuer) -> bytes:
     return key.private
 
 
-def authority_of(certificate: x509.Certificate) -> str:
+def ca_identifier(certificate: x509.Certificate) -> str:
     """Return a CA identifier derived from the certificate's subject and public key.
 
     Reissued and reimported issuers get the same identifier, and so share revocations, because a verifier accepts the

@@ -10,9 +10,9 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text, Texts
 from holdfast.engines.pki import keys
-from holdfast.engines.pki.certificates import SIGNATURE_BITS
-from holdfast.engines.pki.policies import PolicyIdentifiers
+from holdfast.engines.pki.certificate_policies import PolicyIdentifiers
 from holdfast.engines.pki.records import Record
+from holdfast.engines.pki.x509_builder import SIGNATURE_BITS
 from holdfast.proto.errors import InvalidArgument
 
 ANY_KEY = "any"
@@ -33,7 +33,7 @@ SUBJECT: Mapping[str, Field] = {
     "postal_code": Texts("The postal codes of the subject."),
 }
 
-MEMBERS: Mapping[str, Field] = {
+ROLE_FIELDS: Mapping[str, Field] = {
     "issuer_ref": Text("The id or name of the signing issuer.", default="default"),
     "ttl": Duration("The default validity period of certificates. 0 selects the mount's default.", default=0),
     "max_ttl": Duration("The maximum validity period that a request may specify.", default=0),
@@ -61,7 +61,7 @@ MEMBERS: Mapping[str, Field] = {
     "client_flag": flag("Add the extended key usage for client authentication.", default=True),
     "code_signing_flag": flag("Add the extended key usage for code signing."),
     "email_protection_flag": flag("Add the extended key usage for email protection."),
-    "key_type": Text("The type of the key.", choices=(*keys.KEY_TYPES, ANY_KEY), default=keys.USUAL),
+    "key_type": Text("The type of the key.", choices=(*keys.KEY_TYPES, ANY_KEY), default=keys.DEFAULT_KEY_TYPE),
     "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", default=0, maximum=8192),
     "signature_bits": Integer(
         "The size of the signature's hash in bits. 0 selects it from the issuer's key.", default=0
@@ -163,32 +163,34 @@ VERBATIM = Role(
 """The permissive role that sign-verbatim uses."""
 
 
-def made(data: Mapping[str, Any]) -> Role:
+def role_from_request(data: Mapping[str, Any]) -> Role:
     """Build a role from request parameters. Raise InvalidArgument if they are invalid."""
-    role = Role(**{name: data[name] for name in MEMBERS} | {"key_type": data["key_type"] or keys.USUAL})
+    role = Role(**{name: data[name] for name in ROLE_FIELDS} | {"key_type": data["key_type"] or keys.DEFAULT_KEY_TYPE})
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     if role.signature_bits not in SIGNATURE_BITS:
         raise InvalidArgument("signature_bits must be 0, 256, 384 or 512", field="signature_bits")
     if role.generate_lease and role.no_store:
         raise InvalidArgument("no_store and generate_lease cannot both be true: choose one", field="no_store")
-    bits = role.key_bits if role.key_type == ANY_KEY else keys.bits_of(role.key_type, role.key_bits)
+    bits = role.key_bits if role.key_type == ANY_KEY else keys.resolve_key_bits(role.key_type, role.key_bits)
     return msgspec.structs.replace(role, key_bits=bits)
 
 
-def shown(role: Role) -> dict[str, Any]:
+def role_to_response(role: Role) -> dict[str, Any]:
     """Return a role in Vault's response format."""
-    values = {name: getattr(role, name) for name in MEMBERS}
+    values = {name: getattr(role, name) for name in ROLE_FIELDS}
     return {
         name: list(value) if isinstance(value, Sequence) and not isinstance(value, str) else value
         for name, value in values.items()
     }
 
 
-CHANGES: Mapping[str, Field] = {name: dataclasses.replace(member, default=None) for name, member in MEMBERS.items()}
+PATCH_FIELDS: Mapping[str, Field] = {
+    name: dataclasses.replace(member, default=None) for name, member in ROLE_FIELDS.items()
+}
 """The role parameters without defaults, for PATCH requests."""
 
 
-def sent(data: Mapping[str, Any]) -> dict[str, Any]:
+def provided_fields(data: Mapping[str, Any]) -> dict[str, Any]:
     """Return only the parameters that the request contains."""
     return {name: value for name, value in data.items() if value is not None}

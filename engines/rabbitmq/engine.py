@@ -1,7 +1,7 @@
-"""The RabbitMQ engine's routes, compatible with Vault's. The API client is in `broker.py`. Stored records:
+"""The RabbitMQ engine's routes, compatible with Vault's. The API client is in `client.py`. Stored records:
 
 config/connection   the management API's URL and credentials (`Connection`)
-config/lease        the lease TTLs of dynamic users (`Lease`)
+config/lease        the lease TTLs of dynamic users (`LeaseConfig`)
 roles/<name>        the tags and permissions of dynamic users (`Role`)
 """
 
@@ -35,7 +35,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.rabbitmq.broker import Broker, Connection, Role
+from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CONNECTION, LEASE = "config/connection", "config/lease"
@@ -45,7 +45,7 @@ TEMPLATE = '{{ printf "%s-%s" (.DisplayName) (uuid) }}'
 
 _PASSWORD_LENGTH = 36
 
-_MAY = ("configure", "write", "read")
+_PERMISSION_NAMES = ("configure", "write", "read")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,7 +59,7 @@ class Permissions(JsonText):
         """Validate the JSON and return it as a dict."""
         text = super().read(value, name)
         permissions = json_codec.loads(text) if text else {}
-        if not _permissions(permissions, self.depth):
+        if not _is_valid_permissions(permissions, self.depth):
             inner = (
                 '{"amq.topic": {"write": ".*", "read": ".*"}}' if self.depth > 1 else '{"write": ".*", "read": ".*"}'
             )
@@ -67,15 +67,15 @@ class Permissions(JsonText):
         return permissions
 
 
-def _permissions(found: Any, depth: int) -> bool:
+def _is_valid_permissions(found: Any, depth: int) -> bool:
     if not isinstance(found, dict):
         return False
     if depth:
-        return all(_permissions(value, depth - 1) for value in found.values())
-    return found.keys() <= set(_MAY) and all(isinstance(value, str) for value in found.values())
+        return all(_is_valid_permissions(value, depth - 1) for value in found.values())
+    return found.keys() <= set(_PERMISSION_NAMES) and all(isinstance(value, str) for value in found.values())
 
 
-class Lease(msgspec.Struct, frozen=True, kw_only=True):
+class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The lease configuration, in seconds. 0 selects the mount's value."""
 
     format: int = 1
@@ -114,8 +114,8 @@ class RabbitmqEngine:
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
 
-    def __init__(self, broker: Broker | None = None) -> None:
-        self._broker = broker or Broker()
+    def __init__(self, broker: RabbitmqClient | None = None) -> None:
+        self._broker = broker or RabbitmqClient()
         self._threads = Threads("rabbitmq")
 
     def paths(self) -> Sequence[PathSpec]:
@@ -172,21 +172,21 @@ class RabbitmqEngine:
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the lease configuration, in seconds."""
-        lease = await find(view, LEASE, Lease)
+        lease = await find(view, LEASE, LeaseConfig)
         if lease is None:
             raise NotFound("no lease configuration exists")
         return Response(data={"ttl": lease.ttl, "max_ttl": lease.max_ttl})
 
     async def write_lease(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Write the lease configuration, which applies to all roles."""
-        save(view, LEASE, Lease(**ctx.data))
+        save(view, LEASE, LeaseConfig(**ctx.data))
         return Response()
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or replace a role. Permissions that are omitted are denied."""
         if not ctx.data["tags"] and not ctx.data["vhosts"]:
             raise InvalidArgument("send tags or vhosts: a user without either has no permissions", field="vhosts")
-        deny_all = dict.fromkeys(_MAY, "")
+        deny_all = dict.fromkeys(_PERMISSION_NAMES, "")
         vhosts = {vhost: {**deny_all, **permissions} for vhost, permissions in (ctx.data["vhosts"] or {}).items()}
         topics = {
             vhost: {exchange: {"write": "", "read": "", **permissions} for exchange, permissions in exchanges.items()}
@@ -200,7 +200,7 @@ class RabbitmqEngine:
         name = ctx.fields["name"]
         role = await _ROLES.load(ctx, view)
         connection = await _connection(view)
-        lease = await find(view, LEASE, Lease) or Lease(ttl=0, max_ttl=0)
+        lease = await find(view, LEASE, LeaseConfig) or LeaseConfig(ttl=0, max_ttl=0)
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", name, ctx.now, ctx.random_bytes)
         user = usernames.generate(connection.username_template or TEMPLATE, template_data)
         password = (

@@ -1,4 +1,4 @@
-"""The SSH engine and its paths: the CA, roles and certificate signing. One-time passwords are in `passwords.py`.
+"""The SSH engine and its paths: the CA, roles and certificate signing. One-time passwords are in `otp.py`.
 
 ca             the CA key pair (`Authority`)
 roles/<name>   a role (`role.Role` or `passwords.PasswordRole`)
@@ -31,9 +31,21 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.ssh import keys, passwords
-from holdfast.engines.ssh.passwords import PasswordRole
-from holdfast.engines.ssh.role import HOST, KEY_ID, MEMBERS, USER, Role, extensions, made, options, principals, seconds
+from holdfast.engines.ssh import keys
+from holdfast.engines.ssh import otp as passwords
+from holdfast.engines.ssh.otp import PasswordRole
+from holdfast.engines.ssh.role import (
+    CA_ROLE_FIELDS,
+    HOST,
+    KEY_ID,
+    USER,
+    Role,
+    extensions,
+    options,
+    principals,
+    resolve_ttl,
+    role_from_request,
+)
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _PEM_BYTES_MAX = 16 * 1024
@@ -66,8 +78,8 @@ _ROLE: Mapping[str, Field] = {
         choices=("ca", "otp"),
         required=True,
     ),
-    **MEMBERS,
-    **passwords.MEMBERS,
+    **CA_ROLE_FIELDS,
+    **passwords.OTP_ROLE_FIELDS,
 }
 
 
@@ -85,11 +97,11 @@ class _Roles(Folder[Role | PasswordRole]):
 
     def shown(self, name: str, record: Role | PasswordRole) -> dict[str, Any]:  # noqa: ARG002
         """Return the role in Vault's response format."""
-        return {"key_type": _kind(record), **_shown(record)}
+        return {"key_type": _kind(record), **_role_to_response(record)}
 
 
-_EITHER: Any = Role | PasswordRole
-_ROLES = _Roles("roles", _EITHER, name="The name of the role.", capture="role")
+_ANY_ROLE: Any = Role | PasswordRole
+_ROLES = _Roles("roles", _ANY_ROLE, name="The name of the role.", capture="role")
 
 
 class Authority(msgspec.Struct, frozen=True, kw_only=True):
@@ -217,7 +229,7 @@ class SshEngine:
         else:
             private = await ctx.compute(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
         authority = Authority(private=private, public=keys.public_of(private))
-        if data["public_key"] and keys.line_of(keys.read_public(data["public_key"])) != authority.public:
+        if data["public_key"] and keys.to_authorized_key(keys.read_public(data["public_key"])) != authority.public:
             raise InvalidArgument("public_key does not match private_key", field="public_key")
         save(view, "ca", authority)
         return Response(data=None if data["private_key"] else {"public_key": authority.public})
@@ -231,7 +243,9 @@ class SshEngine:
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or replace a role."""
-        role = made(ctx.data) if ctx.data["key_type"] == "ca" else passwords.role_of(ctx.data)
+        role = (
+            role_from_request(ctx.data) if ctx.data["key_type"] == "ca" else passwords.otp_role_from_request(ctx.data)
+        )
         _ROLES.save(ctx, view, role)
         return Response()
 
@@ -254,18 +268,18 @@ class SshEngine:
 
     async def sign(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Sign a public key."""
-        return Response(data=await _signed(ctx, view, await _role(ctx, view, Role), ctx.data["public_key"]))
+        return Response(data=await _sign_public_key(ctx, view, await _role(ctx, view, Role), ctx.data["public_key"]))
 
     async def issue(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate a key pair and sign its public key."""
         role, key_type = await _role(ctx, view, Role), ctx.data["key_type"] or "rsa"
         private = await ctx.compute(keys.new_key, key_type, ctx.data["key_bits"])
-        signed = await _signed(ctx, view, role, keys.public_of(private))
+        signed = await _sign_public_key(ctx, view, role, keys.public_of(private))
         pem = await ctx.compute(keys.pem_of, private)
         return Response(data={**signed, "private_key": pem, "private_key_type": key_type})
 
 
-async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key: str) -> dict[str, Any]:
+async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, public_key: str) -> dict[str, Any]:
     """Sign a public key and return the response fields. Raise InvalidArgument if the role forbids the request."""
     data, kind = ctx.data, ctx.data["cert_type"] or USER
     if not (role.allow_host_certificates if kind == HOST else role.allow_user_certificates):
@@ -276,7 +290,7 @@ async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key
         raise InvalidArgument("the role does not allow setting key_id", field="key_id")
     valid_principals = principals(role, kind, data["valid_principals"], ctx.caller)
     max_ttl_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
-    ttl_s = seconds(role, data["ttl"], ctx.mount_ttl_s or max_ttl_s, max_ttl_s)
+    ttl_s = resolve_ttl(role, data["ttl"], ctx.mount_ttl_s or max_ttl_s, max_ttl_s)
     critical = options(role, data["critical_options"])
     cert_extensions = extensions(role, data["extensions"], ctx.caller)
     serial = int.from_bytes(ctx.random_bytes(8), "big") >> 1
@@ -284,7 +298,7 @@ async def _signed(ctx: HandlerContext, view: StorageView, role: Role, public_key
     signed = await ctx.compute(
         keys.certificate,
         (await _authority(view)).private,
-        keys.line_of(public),
+        keys.to_authorized_key(public),
         kind == HOST,
         serial,
         data["key_id"] or _key_id(ctx, role, keys.hash_of(public)),
@@ -313,7 +327,7 @@ def _kind(role: Role | PasswordRole | None) -> str:
     return "otp" if isinstance(role, PasswordRole) else "ca"
 
 
-def _shown(role: Role | PasswordRole) -> dict[str, Any]:
+def _role_to_response(role: Role | PasswordRole) -> dict[str, Any]:
     """Return a role in Vault's response format, with lists as comma-separated strings."""
     body: dict[str, Any] = {name: getattr(role, name) for name in role.__struct_fields__ if name != "format"}
     for name, value in body.items():

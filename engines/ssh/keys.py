@@ -34,7 +34,7 @@ SshPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519Pub
 
 
 @dataclass(frozen=True, kw_only=True)
-class Lengths(Field):
+class KeyLengths(Field):
     """A parameter that maps key types to one or more lengths (0 allows any). Parsed as a dict of tuples."""
 
     kind: ClassVar[str] = "lengths by type"
@@ -90,7 +90,7 @@ def read_private(pem: str) -> bytes:
 
 def public_of(private: bytes) -> str:
     """Return the public key of a private key, in authorized_keys format."""
-    return line_of(private_keys.load(private).public_key())
+    return to_authorized_key(private_keys.load(private).public_key())
 
 
 def pem_of(private: bytes) -> str:
@@ -115,7 +115,7 @@ def read_public(text: str) -> SshPublicKey:
     return loaded
 
 
-def line_of(public: Any) -> str:
+def to_authorized_key(public: Any) -> str:
     """Encode a public key in authorized_keys format."""
     line: bytes = public.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH)
     return line.decode()
@@ -130,7 +130,7 @@ def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -
     """Raise InvalidArgument unless keys of this type and length are allowed."""
     if not allowed:
         return
-    family, bits = _measured(public)
+    family, bits = _family_and_bits(public)
     for name, lengths in allowed.items():
         allowed_family, curve_bits = _TYPES[name]
         fits = bits == curve_bits if curve_bits else bool({0, bits} & {*lengths})
@@ -177,11 +177,11 @@ def certificate(
     signer = private_keys.load(authority)
     signed = builder.sign(signer).public_bytes()
     if algorithm == _SHA_256 and isinstance(signer, rsa.RSAPrivateKey):
-        signed = _by_sha_256(signed, signer)
+        signed = _resign_with_sha256(signed, signer)
     return signed.decode()
 
 
-def _by_sha_256(line: bytes, signer: rsa.RSAPrivateKey) -> bytes:
+def _resign_with_sha256(line: bytes, signer: rsa.RSAPrivateKey) -> bytes:
     """Re-sign a certificate with rsa-sha2-256 (RFC 8332), because the library signs only with rsa-sha2-512."""
     kind, blob = line.split()
     raw, size = base64.b64decode(blob), (signer.key_size + 7) // 8
@@ -199,7 +199,7 @@ def _der(key: Any) -> bytes:
     )
 
 
-def _measured(public: SshPublicKey) -> tuple[str, int]:
+def _family_and_bits(public: SshPublicKey) -> tuple[str, int]:
     """Return a key's family and its length in bits."""
     match public:
         case rsa.RSAPublicKey():

@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.plugin import Boolean, Caller, Duration, Field, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.identity_templates import filled
-from holdfast.engines.ssh.keys import ALGORITHMS, Lengths
+from holdfast.engines.ssh.keys import ALGORITHMS, KeyLengths
 from holdfast.proto.errors import InvalidArgument
 
 USER, HOST = "user", "host"
@@ -54,7 +54,7 @@ def _flag(text: str) -> Boolean:
     return Boolean(text, default=False)
 
 
-MEMBERS: Mapping[str, Field] = {
+CA_ROLE_FIELDS: Mapping[str, Field] = {
     "allow_user_certificates": _flag("Allow signing user certificates."),
     "allow_host_certificates": _flag("Allow signing host certificates."),
     "allowed_users": Texts("The user names that certificates may contain. * allows all."),
@@ -75,7 +75,7 @@ MEMBERS: Mapping[str, Field] = {
     "allowed_extensions": Texts("The extensions that requests may set. * allows all."),
     "default_extensions": Metadata("The extensions for requests that set none, such as permit-pty.", default={}),
     "default_extensions_template": _flag("Expand identity templates in the values of default_extensions."),
-    "allowed_user_key_lengths": Lengths("The allowed key types and lengths. If empty, all are allowed.", default={}),
+    "allowed_user_key_lengths": KeyLengths("The allowed key types and lengths. If empty, all are allowed.", default={}),
     "algorithm_signer": Text("The signature algorithm, if the CA has an RSA key.", choices=("default", *ALGORITHMS)),
     "ttl": Duration("The default validity period of certificates.", default=0),
     "max_ttl": Duration("The maximum validity period that a request may specify.", default=0),
@@ -83,7 +83,7 @@ MEMBERS: Mapping[str, Field] = {
 }
 
 
-def made(data: Mapping[str, Any]) -> Role:
+def role_from_request(data: Mapping[str, Any]) -> Role:
     """Build a CA role from request parameters. Raise InvalidArgument if they are invalid."""
     if not (data["allow_user_certificates"] or data["allow_host_certificates"]):
         raise InvalidArgument(
@@ -92,7 +92,7 @@ def made(data: Mapping[str, Any]) -> Role:
         )
     if 0 < data["max_ttl"] < data["ttl"]:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
-    role = Role(**{name: data[name] for name in MEMBERS})
+    role = Role(**{name: data[name] for name in CA_ROLE_FIELDS})
     for name, templated, values in (
         ("allowed_users", role.allowed_users_template, role.allowed_users),
         ("default_user", role.default_user_template, (role.default_user,)),
@@ -110,7 +110,7 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
         allowed, templated, requested = role.allowed_domains, role.allowed_domains_template, tuple(asked)
     else:
         allowed, templated = role.allowed_users, role.allowed_users_template
-        default = _filled([role.default_user], caller, uses=role.default_user_template)
+        default = _expand_templates([role.default_user], caller, uses=role.default_user_template)
         requested = tuple(asked) or tuple(filter(None, default))
     if not requested:
         if role.allow_empty_principals:
@@ -119,7 +119,7 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
             "valid_principals is missing: list the users or hosts that the certificate is for", field="valid_principals"
         )
     if ANY not in allowed:
-        expanded = _filled(allowed, caller, uses=templated)
+        expanded = _expand_templates(allowed, caller, uses=templated)
         matches = partial(_is_host_of, role) if kind == HOST else str.__eq__
         if not all(any(matches(name, pattern) for pattern in expanded) for name in requested):
             raise InvalidArgument("the role does not allow all of these valid_principals", field="valid_principals")
@@ -147,7 +147,7 @@ def extensions(role: Role, asked: Mapping[str, str] | None, caller: Caller) -> M
     return {name: text for name, text in expanded.items() if text is not None}
 
 
-def seconds(role: Role, asked: int | None, default_s: int, longest_s: int) -> int:
+def resolve_ttl(role: Role, asked: int | None, default_s: int, longest_s: int) -> int:
     """Return a certificate's TTL. Raise InvalidArgument if the requested TTL exceeds the maximum.
 
     default_s, longest_s: the default and maximum TTL if the role sets none.
@@ -162,7 +162,7 @@ def _is_host_of(role: Role, name: str, domain: str) -> bool:
     return (role.allow_bare_domains and name == domain) or (role.allow_subdomains and name.endswith(f".{domain}"))
 
 
-def _filled(texts: Sequence[str], caller: Caller, *, uses: bool) -> list[str]:
+def _expand_templates(texts: Sequence[str], caller: Caller, *, uses: bool) -> list[str]:
     """Expand identity templates for the caller if `uses` is set, omitting those that cannot be expanded."""
     return [text for text in (filled(template, caller) if uses else template for template in texts) if text is not None]
 

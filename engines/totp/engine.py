@@ -124,7 +124,7 @@ class TotpEngine:
         period = key.period_of(code, ctx.now)
         if period is None:
             return Response(data={"valid": False})
-        used = await _used(ctx, view)
+        used = await _load_used_periods(ctx, view)
         if period in used:
             raise FailedPrecondition("this code was already used: wait for the next one")
         recent = [used_period for used_period in used if used_period >= key.period_at(ctx.now) - key.skew]
@@ -158,7 +158,7 @@ def _key(data: Mapping[str, Any], secret: bytes) -> Key:
     )
 
 
-async def _used(ctx: HandlerContext, view: StorageView) -> list[int]:
+async def _load_used_periods(ctx: HandlerContext, view: StorageView) -> list[int]:
     record = await view.get(f"used/{ctx.fields['name']}")
     if record is None:
         return []

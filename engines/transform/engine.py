@@ -26,7 +26,8 @@ from holdfast.core.plugin.helpers.due_index import first_due
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
-from holdfast.engines.transform import coding, templates, tokens
+from holdfast.engines.transform import encode_decode as coding
+from holdfast.engines.transform import templates, tokens
 from holdfast.engines.transform.ff1 import RADIX_MAX
 from holdfast.engines.transform.records import (
     ALPHABETS,
@@ -72,7 +73,7 @@ _TEMPLATES: Mapping[str, Field] = {
     "template": Text("The name of the template.", default=None),
     "templates": Texts("The template as a list of one name, as Terraform sends it.", default=None),
 }
-_MEMBERS: Mapping[str, Mapping[str, Field]] = {
+_PARAMETERS: Mapping[str, Mapping[str, Field]] = {
     FPE: {
         **_TEMPLATES,
         "tweak_source": Text(
@@ -105,7 +106,7 @@ _MEMBERS: Mapping[str, Mapping[str, Field]] = {
 }
 _ANY: Mapping[str, Field] = {
     "type": Text("The transformation type: fpe, masking or tokenization.", choices=KINDS, default=None),
-    **{name: member for members in _MEMBERS.values() for name, member in members.items()},
+    **{name: member for members in _PARAMETERS.values() for name, member in members.items()},
 }
 
 
@@ -128,18 +129,18 @@ class TransformEngine:
             *_folder("template", "A template: which parts of a value are transformed.", _write_template, _TEMPLATE),
             *_folder("transformation", "A transformation: how values are encoded.", _write_transformation, _ANY),
             _path("transformations", "The transformations.", {Operation.LIST: OperationSpec(_list, "List the names.")}),
-            *(_of_kind(kind) for kind in KINDS),
-            _coding("encode/{role}", "Encodes values.", coding.encode, coding.ENCODE),
-            _coding("decode/{role}", "Decodes values.", coding.decode, coding.DECODE),
-            _coding(
+            *(_transformation_type_path(kind) for kind in KINDS),
+            _role_endpoint("encode/{role}", "Encodes values.", coding.encode, coding.ENCODE),
+            _role_endpoint("decode/{role}", "Decodes values.", coding.decode, coding.DECODE),
+            _role_endpoint(
                 "decode/{role}/{decode_format}",
                 "Decodes values into one of the template's decode formats.",
                 coding.decode,
                 coding.DECODE,
             ),
-            _coding("validate/{role}", "Checks whether a token is valid.", coding.validate, coding.TOKEN),
-            _coding("metadata/{role}", "Returns the metadata of a token.", coding.metadata, coding.TOKEN),
-            _coding(
+            _role_endpoint("validate/{role}", "Checks whether a token is valid.", coding.validate, coding.TOKEN),
+            _role_endpoint("metadata/{role}", "Returns the metadata of a token.", coding.metadata, coding.TOKEN),
+            _role_endpoint(
                 "tokenized/{role}",
                 "Checks whether a value has been tokenized.",
                 coding.tokenized,
@@ -148,7 +149,7 @@ class TransformEngine:
                     coding.remove_by_value, "Delete the tokens of a value.", with_batch(coding.FIND), in_turn=False
                 ),
             ),
-            _coding(
+            _role_endpoint(
                 "tokens/{role}",
                 "Finds the tokens of a value.",
                 coding.lookup,
@@ -199,15 +200,17 @@ def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -
     return _path(folder, help_, list_operations), _path(f"{folder}/{{name...}}", help_, entry_operations)
 
 
-def _of_kind(kind: str) -> PathSpec:
+def _transformation_type_path(kind: str) -> PathSpec:
     async def write(ctx: HandlerContext, view: StorageView) -> Response:
         return await _write_transformation(msgspec.structs.replace(ctx, data={**ctx.data, "type": kind}), view)
 
-    update = OperationSpec(write, "Create or update the entry. Omitted parameters keep their values.", _MEMBERS[kind])
+    update = OperationSpec(
+        write, "Create or update the entry. Omitted parameters keep their values.", _PARAMETERS[kind]
+    )
     return _path(f"transformations/{kind}/{{name}}", f"Transformations of the type {kind}.", {Operation.UPDATE: update})
 
 
-def _coding(
+def _role_endpoint(
     pattern: str, help_: str, serve: Any, members: Mapping[str, Field], delete: OperationSpec | None = None
 ) -> PathSpec:
     update = OperationSpec(serve, help_, with_batch(members), in_turn=False, reads=True)
@@ -240,7 +243,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     response = msgspec.structs.asdict(record)
     del response["format"]
     if isinstance(record, Transformation):
-        members = {*_MEMBERS[record.type], "type"}
+        members = {*_PARAMETERS[record.type], "type"}
         response = {name: value for name, value in response.items() if name in members}
         if record.type != TOKENIZATION:
             response["templates"] = [response.pop("template")]
@@ -264,7 +267,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-def _sent(ctx: HandlerContext) -> dict[str, Any]:
+def _provided_parameters(ctx: HandlerContext) -> dict[str, Any]:
     return {name: value for name, value in ctx.data.items() if value is not None}
 
 
@@ -276,7 +279,7 @@ def _check_name(name: str) -> None:
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
     _check_name(ctx.fields["name"])
     before = await find(view, ctx.path, Role) or Role()
-    save(view, ctx.path, msgspec.structs.replace(before, **_sent(ctx)))
+    save(view, ctx.path, msgspec.structs.replace(before, **_provided_parameters(ctx)))
     return Response()
 
 
@@ -296,7 +299,7 @@ async def _write_alphabet(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     _check_name(ctx.fields["name"])
-    before, sent = await find(view, ctx.path, Template), _sent(ctx)
+    before, sent = await find(view, ctx.path, Template), _provided_parameters(ctx)
     if before is None and not sent.get("pattern"):
         raise InvalidArgument("pattern is missing", field="pattern")
     if "pattern" in sent:
@@ -309,7 +312,7 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Response:
-    name, sent = ctx.fields["name"], _sent(ctx)
+    name, sent = ctx.fields["name"], _provided_parameters(ctx)
     _check_name(name)
     path = f"transformation/{name}"
     before = await find(view, path, Transformation)
@@ -331,7 +334,7 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
         if len(listed) > 1 or sent.get("template", listed[0]) != listed[0]:
             raise InvalidArgument("a transformation must have exactly one template", field="templates")
         sent["template"] = listed[0]
-    sent = {member: value for member, value in sent.items() if member in _MEMBERS[kind] and member != "stores"}
+    sent = {member: value for member, value in sent.items() if member in _PARAMETERS[kind] and member != "stores"}
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         await template_of(view, after.template)

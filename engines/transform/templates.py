@@ -15,11 +15,11 @@ import re2
 
 from holdfast.proto.errors import InvalidArgument
 
-_PLACE = re.compile(r"\$(?:(\d+)|\{(\w+)\}|([A-Za-z_]\w*))")
+_GROUP_REFERENCE = re.compile(r"\$(?:(\d+)|\{(\w+)\}|([A-Za-z_]\w*))")
 
 
 @functools.lru_cache(maxsize=256)
-def compiled(pattern: str) -> Any:
+def compile_pattern(pattern: str) -> Any:
     """Compile a pattern. Raise InvalidArgument if it is invalid or has no capture group."""
     options = re2.Options()
     options.log_errors = False
@@ -35,25 +35,25 @@ def compiled(pattern: str) -> Any:
     return regex
 
 
-def parts(pattern: str, value: str) -> tuple[Sequence[tuple[int, int]], str]:
+def extract_groups(pattern: str, value: str) -> tuple[Sequence[tuple[int, int]], str]:
     """Return the spans of the capture groups and their joined text. Raise InvalidArgument if there is no match."""
-    match = compiled(pattern).fullmatch(value)
+    match = compile_pattern(pattern).fullmatch(value)
     if match is None:
         raise InvalidArgument("the value does not match the template", field="value")
-    spans = [match.span(number) for number in range(1, compiled(pattern).groups + 1)]
+    spans = [match.span(number) for number in range(1, compile_pattern(pattern).groups + 1)]
     matched = [span for span in spans if span[0] >= 0]
     if any(after[0] < before[1] for before, after in pairwise(matched)):
         raise InvalidArgument("the pattern has nested capture groups: use (?: ) for the inner groups")
     return spans, "".join(value[begin:end] for begin, end in matched)
 
 
-def fits(pattern: str, value: str, spans: Sequence[tuple[int, int]]) -> bool:
+def matches_spans(pattern: str, value: str, spans: Sequence[tuple[int, int]]) -> bool:
     """Return whether the value matches the pattern with its capture groups at `spans`."""
-    match = compiled(pattern).fullmatch(value)
+    match = compile_pattern(pattern).fullmatch(value)
     return match is not None and all(match.span(number) == span for number, span in enumerate(spans, 1))
 
 
-def replaced(value: str, spans: Sequence[tuple[int, int]], text: str) -> tuple[str, list[str]]:
+def replace_groups(value: str, spans: Sequence[tuple[int, int]], text: str) -> tuple[str, list[str]]:
     """Replace the capture groups with `text`, which has their total length. Return the new value and its groups."""
     whole, groups, at, taken = [], [], 0, 0
     for begin, end in spans:
@@ -66,9 +66,9 @@ def replaced(value: str, spans: Sequence[tuple[int, int]], text: str) -> tuple[s
     return "".join([*whole, value[at:]]), groups
 
 
-def formatted(pattern: str, format_: str, groups: Sequence[str]) -> str:
+def expand_format(pattern: str, format_: str, groups: Sequence[str]) -> str:
     """Expand $1, ${1} and ${name} in a format. Raise InvalidArgument for an unknown group."""
-    names = compiled(pattern).groupindex
+    names = compile_pattern(pattern).groupindex
 
     def group(found: re.Match[str]) -> str:
         name = found[1] or found[2] or found[3]
@@ -77,11 +77,11 @@ def formatted(pattern: str, format_: str, groups: Sequence[str]) -> str:
             raise InvalidArgument("the format refers to a capture group that the pattern does not have", field="format")
         return groups[number - 1]
 
-    return _PLACE.sub(group, format_)
+    return _GROUP_REFERENCE.sub(group, format_)
 
 
 def check_formats(pattern: str, formats: Sequence[str]) -> None:
     """Raise InvalidArgument if the pattern is invalid or a format refers to an unknown group."""
-    groups = [""] * compiled(pattern).groups
+    groups = [""] * compile_pattern(pattern).groups
     for format_ in formats:
-        formatted(pattern, format_, groups)
+        expand_format(pattern, format_, groups)

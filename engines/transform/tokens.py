@@ -41,7 +41,7 @@ class Token(msgspec.Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True)
-class Tokens:
+class TokenStore:
     """The token store of one transformation."""
 
     ctx: HandlerContext
@@ -54,7 +54,7 @@ class Tokens:
         """Create a token for a value. A convergent transformation returns the existing token, if there is one."""
         value_hash = self._mark("value", value)
         token = self._convergent(value, expires) if self.transformation.convergent else self.ctx.random_bytes(32)
-        text = _text(token)
+        text = _encode_base58(token)
         mark = self._mark("token", text)
         existing = await find(self.view, self._path(mark), Token) if self.transformation.convergent else None
         if existing is not None and existing.metadata == metadata:
@@ -100,7 +100,7 @@ class Tokens:
         """Derive the convergent token of a value and expiration. Raise InvalidArgument for other transformations."""
         if not self.transformation.convergent:
             raise InvalidArgument("only a convergent transformation can look up the tokens of a value", field="value")
-        return _text(self._convergent(value, expires))
+        return _encode_base58(self._convergent(value, expires))
 
     async def remove(self, token: str) -> None:
         """Delete a token, if it exists."""
@@ -130,12 +130,12 @@ async def remove(view: StorageView, name: str, mark: str) -> None:
         view.delete(f"value/{name}/{record.mark}/{mark}")
 
 
-def shown(expires: int) -> str | None:
+def format_expiration(expires: int) -> str | None:
     """Format an expiration time as RFC 3339, or return None if the token never expires."""
     return datetime.fromtimestamp(expires, UTC).isoformat().replace("+00:00", "Z") if expires else None
 
 
-def _text(token: bytes) -> str:
+def _encode_base58(token: bytes) -> str:
     number, characters = int.from_bytes(token[:_TOKEN_BYTES]), []
     for _ in range(44):  # as many digits as 32 bytes may need
         number, digit = divmod(number, len(_DIGITS))

@@ -18,7 +18,7 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import sign as sign_by_hsm
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
 from holdfast.engines.transit.keyring import Key
-from holdfast.engines.transit.signatures import PKCS1, Form
+from holdfast.engines.transit.signatures import PKCS1, SignatureOptions
 from holdfast.proto.errors import InvalidArgument
 
 _PEM_BYTES_MAX = 64 * 1024
@@ -39,16 +39,16 @@ CHAIN = {
 }
 
 
-async def request(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
+async def create_csr(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Return a CSR (PKCS #10) signed by a key version."""
-    key, number = await _version(ctx, view)
+    key, number = await _load_signing_version(ctx, view)
     key.check_use(number, SIGN, ctx.now)
     if key.versions[number].hsm:
 
         async def sign(data: bytes) -> bytes:
-            return await sign_by_hsm(hsm, key, number, data, Form(algorithm=PKCS1))
+            return await sign_by_hsm(hsm, key, number, data, SignatureOptions(algorithm=PKCS1))
 
-        build = partial(_request, key.kind, ctx.data["csr"])
+        build = partial(_build_csr, key.kind, ctx.data["csr"])
         signed = await remote_keys.signed(build, key.versions[number].public, sign)
     else:
         secret = await store.material(view, key, number)
@@ -56,13 +56,13 @@ async def request(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
             raise InvalidArgument(
                 "this version cannot sign a CSR: the key is derived, or has no private key", field="version"
             )
-        signed = await ctx.compute(_request_by, key.kind, ctx.data["csr"], secret.key)
+        signed = await ctx.compute(_sign_csr_with_stored_key, key.kind, ctx.data["csr"], secret.key)
     return Response(data={"name": ctx.fields["name"], "type": key.kind.api_name, "csr": signed.decode()})
 
 
-async def keep_chain(ctx: HandlerContext, view: StorageView) -> Response:
+async def set_certificate(ctx: HandlerContext, view: StorageView) -> Response:
     """Store the certificate chain of a key version."""
-    key, number = await _version(ctx, view)
+    key, number = await _load_signing_version(ctx, view)
     try:
         chain = x509.load_pem_x509_certificates(ctx.data["certificate_chain"].encode(errors="replace"))
     except ValueError:
@@ -86,7 +86,7 @@ def chain_pem(chain: Sequence[bytes]) -> str:
     return b"".join(pems).decode().strip()
 
 
-async def _version(ctx: HandlerContext, view: StorageView) -> tuple[Key, int]:
+async def _load_signing_version(ctx: HandlerContext, view: StorageView) -> tuple[Key, int]:
     key = await store.load(view, ctx.fields["name"])
     if not key.kind.signs:
         raise InvalidArgument(f"a key of type {key.type} does not support signing", field="name")
@@ -95,11 +95,11 @@ async def _version(ctx: HandlerContext, view: StorageView) -> tuple[Key, int]:
     return key, number
 
 
-def _request_by(kind: KeyType, template: str, secret: bytes) -> bytes:
-    return _request(kind, template, private_key(kind, secret))
+def _sign_csr_with_stored_key(kind: KeyType, template: str, secret: bytes) -> bytes:
+    return _build_csr(kind, template, private_key(kind, secret))
 
 
-def _request(kind: KeyType, template: str, key: Any) -> bytes:
+def _build_csr(kind: KeyType, template: str, key: Any) -> bytes:
     builder = x509.CertificateSigningRequestBuilder()
     names = x509.Name([])
     if template:

@@ -52,9 +52,9 @@ def cipher(key: Key, version: int, secret: Material, random_bytes: Callable[[int
     """Return the cipher of a key version. Raises InvalidArgument if the key type does not support encryption."""
     match key.kind.family:
         case Family.AEAD:
-            return _Aead(key, key.versions[version].convergent, secret.key, random_bytes)
+            return _AeadCipher(key, key.versions[version].convergent, secret.key, random_bytes)
         case Family.RSA | Family.ML_KEM:
-            return _PublicKey(key.kind, key.versions[version].public, secret.key, compute)
+            return _PublicKeyCipher(key.kind, key.versions[version].public, secret.key, compute)
         case _:
             raise InvalidArgument(f"a key of type {key.type} does not support encryption or decryption", field="name")
 
@@ -80,7 +80,7 @@ def signing_seed(key: Key, version: int, secret: Material, context: bytes) -> by
     return derive(secret.key + key.versions[version].public, context, 32) if key.derived else secret.key
 
 
-class _Aead:
+class _AeadCipher:
     def __init__(self, key: Key, convergent: int, secret: bytes, random_bytes: Callable[[int], bytes]) -> None:
         self._key = key
         self._convergent = convergent
@@ -89,7 +89,7 @@ class _Aead:
         self._made: dict[bytes, tuple[AESGCM | ChaCha20Poly1305, bytes]] = {}
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        refuse_padding(padded)
+        reject_padding(padded)
         aead, nonce_key = self._for(context)
         if self._convergent:
             nonce = hmac.digest(nonce_key, plaintext, "sha256")[:NONCE_BYTES]
@@ -98,12 +98,12 @@ class _Aead:
         return nonce + aead.encrypt(nonce, plaintext, associated or None)
 
     async def decrypt(self, ciphertext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        refuse_padding(padded)
+        reject_padding(padded)
         aead, _ = self._for(context)
         try:
             return aead.decrypt(ciphertext[:NONCE_BYTES], ciphertext[NONCE_BYTES:], associated or None)
         except (InvalidTag, ValueError):
-            raise _does_not_open() from None
+            raise _decryption_failed() from None
 
     def _for(self, context: bytes) -> tuple[AESGCM | ChaCha20Poly1305, bytes]:
         """Return the AEAD for a context and the HMAC key for convergent nonces."""
@@ -120,7 +120,7 @@ class _Aead:
         return cached
 
 
-class _PublicKey:
+class _PublicKeyCipher:
     def __init__(self, kind: KeyType, public: bytes, secret: bytes, compute: Compute) -> None:
         self._kind = kind
         self._public = public
@@ -128,20 +128,20 @@ class _PublicKey:
         self._compute = compute
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        _refuse_context(context)
-        return _sealed(self._kind, self._public, plaintext, associated, padded)
+        _reject_context(context)
+        return _encrypt_asymmetric(self._kind, self._public, plaintext, associated, padded)
 
     async def decrypt(self, ciphertext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
-        _refuse_context(context)
+        _reject_context(context)
         if not self._secret:
             raise InvalidArgument("this version cannot decrypt: only its public key was imported", field="name")
-        return await self._compute(_opened, self._kind, self._secret, ciphertext, associated, padded)
+        return await self._compute(_decrypt_asymmetric, self._kind, self._secret, ciphertext, associated, padded)
 
 
-def _sealed(kind: KeyType, public: bytes, plaintext: bytes, associated: bytes, padded: str) -> bytes:
+def _encrypt_asymmetric(kind: KeyType, public: bytes, plaintext: bytes, associated: bytes, padded: str) -> bytes:
     key = public_key(kind, public)
     if kind.family is Family.ML_KEM:
-        refuse_padding(padded)
+        reject_padding(padded)
         return _suite(kind).encrypt(plaintext, key, associated)
     try:
         ciphertext: bytes = key.encrypt(plaintext, _rsa_padding(associated, padded))
@@ -155,15 +155,15 @@ def _sealed(kind: KeyType, public: bytes, plaintext: bytes, associated: bytes, p
     return ciphertext
 
 
-def _opened(kind: KeyType, secret: bytes, ciphertext: bytes, associated: bytes, padded: str) -> bytes:
+def _decrypt_asymmetric(kind: KeyType, secret: bytes, ciphertext: bytes, associated: bytes, padded: str) -> bytes:
     key: Any = private_key(kind, secret)
     try:
         if kind.family is Family.ML_KEM:
-            refuse_padding(padded)
+            reject_padding(padded)
             return _suite(kind).decrypt(ciphertext, key, associated)
         plaintext: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
     except (ValueError, InvalidTag):
-        raise _does_not_open() from None
+        raise _decryption_failed() from None
     return plaintext
 
 
@@ -179,18 +179,18 @@ def _rsa_padding(associated: bytes, padded: str) -> padding.AsymmetricPadding:
     return padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), label=None)
 
 
-def refuse_padding(padded: str) -> None:
+def reject_padding(padded: str) -> None:
     """Raise InvalidArgument if a padding scheme was specified, since only RSA keys support one."""
     if padded:
         raise InvalidArgument("only RSA keys support padding_scheme", field="padding_scheme")
 
 
-def _refuse_context(context: bytes) -> None:
+def _reject_context(context: bytes) -> None:
     if context:
         raise InvalidArgument("only derived keys accept a context", field="context")
 
 
-def _does_not_open() -> InvalidArgument:
+def _decryption_failed() -> InvalidArgument:
     return InvalidArgument(
         "ciphertext cannot be decrypted: it was modified, or encrypted with another key, context or associated_data",
         field="ciphertext",

@@ -15,7 +15,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import PADDINGS, Cipher, cipher
 from holdfast.engines.transit.hsm_cipher import HsmCipher
-from holdfast.engines.transit.key_creation import make
+from holdfast.engines.transit.key_creation import create_key
 from holdfast.engines.transit.key_types import DEFAULT, TYPES
 from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import InvalidArgument
@@ -83,8 +83,8 @@ async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Encrypt data, creating the key if it does not exist (upsert)."""
     key = await store.find(view, ctx.fields["name"])
     if key is None:
-        key = await _make_for(ctx, view)
-    ciphers = _Ciphers(hsm, ctx, view, key)
+        key = await _upsert_key(ctx, view)
+    ciphers = _CipherCache(hsm, ctx, view, key)
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         if item["plaintext"] is None:
@@ -95,7 +95,7 @@ async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def decrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
-    ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
+    ciphers = _CipherCache(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         plaintext = await ciphers.decrypt(item, item["padding_scheme"])
@@ -106,7 +106,7 @@ async def decrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 async def rewrap(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Re-encrypt a ciphertext with a newer key version without returning the plaintext."""
-    ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
+    ciphers = _CipherCache(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         plaintext = await ciphers.decrypt(item, item["decrypt_padding_scheme"])
@@ -121,7 +121,7 @@ async def data_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response
         raise InvalidArgument('the type of a data key must be "plaintext" or "wrapped"', field="what")
     if ctx.data["bits"] not in (128, 256, 512):
         raise InvalidArgument("bits must be 128, 256 or 512", field="bits")
-    ciphers = _Ciphers(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
+    ciphers = _CipherCache(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
     plaintext = ctx.random_bytes(ctx.data["bits"] // 8)
     data = await ciphers.encrypt(plaintext, ctx.data, ctx.data["padding_scheme"])
     if ctx.fields["what"] == "plaintext":
@@ -134,7 +134,7 @@ async def key_exists(ctx: HandlerContext, view: StorageView) -> bool:
     return await store.find(view, ctx.fields["name"]) is not None
 
 
-def split(text: str, field: str) -> tuple[int, str]:
+def split_version_prefix(text: str, field: str) -> tuple[int, str]:
     """Split a ciphertext, signature or HMAC into its key version and payload. Raises InvalidArgument."""
     prefix = _PREFIX.match(text.strip())
     if prefix is None:
@@ -144,7 +144,7 @@ def split(text: str, field: str) -> tuple[int, str]:
     return int(prefix[1]) or 1, text.strip()[prefix.end() :]
 
 
-class _Ciphers:
+class _CipherCache:
     """A per-request cache of a key's ciphers, by version."""
 
     def __init__(self, hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key) -> None:
@@ -157,7 +157,7 @@ class _Ciphers:
     async def encrypt(self, plaintext: bytes, item: Mapping[str, Any], padded: str) -> dict[str, Any]:
         version = self._key.version_to_use(item["key_version"])
         self._key.check_use(version, attributes.ENCRYPT, self._ctx.now)
-        _refuse_nonce(item)
+        _reject_nonce(item)
         ciphertext = await (await self._version(version)).encrypt(
             plaintext, context=item["context"], associated=item.get("associated_data", b""), padded=padded
         )
@@ -166,10 +166,10 @@ class _Ciphers:
     async def decrypt(self, item: Mapping[str, Any], padded: str) -> bytes:
         if not item["ciphertext"]:
             raise InvalidArgument("ciphertext is missing: send the ciphertext to decrypt", field="ciphertext")
-        version, text = split(item["ciphertext"], "ciphertext")
+        version, text = split_version_prefix(item["ciphertext"], "ciphertext")
         self._key.check_readable(version, "ciphertext")
         self._key.check_use(version, attributes.DECRYPT, self._ctx.now)
-        _refuse_nonce(item)
+        _reject_nonce(item)
         try:
             ciphertext = base64.b64decode(text, validate=True)
         except (ValueError, binascii.Error):
@@ -188,14 +188,14 @@ class _Ciphers:
         return self._made[version]
 
 
-def _refuse_nonce(item: Mapping[str, Any]) -> None:
+def _reject_nonce(item: Mapping[str, Any]) -> None:
     if item["nonce"]:
         raise InvalidArgument(
             "nonce is not supported: Holdfast generates each nonce and includes it in the ciphertext", field="nonce"
         )
 
 
-async def _make_for(ctx: HandlerContext, view: StorageView) -> Key:
+async def _upsert_key(ctx: HandlerContext, view: StorageView) -> Key:
     """Create the missing key for an encrypt request, if upsert is allowed."""
     if ctx.operation not in (Operation.CREATE, Operation.UPDATE) or await store.upsert_disabled(view):
         raise InvalidArgument(
@@ -203,6 +203,6 @@ async def _make_for(ctx: HandlerContext, view: StorageView) -> Key:
         )
     items = ctx.data["batch_input"] or (ctx.data,)
     derived, convergent = any(item.get("context") for item in items), ctx.data["convergent_encryption"]
-    return await make(
+    return await create_key(
         ctx, view, ctx.fields["name"], TYPES[ctx.data["type"] or DEFAULT], derived=derived, convergent=convergent
     )

@@ -16,20 +16,11 @@ from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.plugin.names import PAGING, scan
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.transit import (
-    certificates,
-    encryption,
-    exporting,
-    hsm,
-    jose,
-    keys,
-    recovery,
-    sealed,
-    signing,
-    store,
-    transfer,
-    versions,
-)
+from holdfast.engines.transit import certificates, encryption, hsm, jose, keys, signing, store, versions
+from holdfast.engines.transit import encrypted_backup as sealed
+from holdfast.engines.transit import import_restore as transfer
+from holdfast.engines.transit import key_export as exporting
+from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.key_creation import rotate
 from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
@@ -52,7 +43,7 @@ class TransitEngine:
         self._hsm = hsm or NoHsm()
         self._planned: dict[str, bytes] = {}
         """The HSM object ids reserved for pending rotations, by label (see `hsm.rotate`)."""
-        self._paths = (*_PATHS, *_paths_of(self._hsm))
+        self._paths = (*_PATHS, *_hsm_capable_paths(self._hsm))
 
     def paths(self) -> Sequence[PathSpec]:
         return self._paths
@@ -100,11 +91,13 @@ _NAME = {"name": "The name of the key."}
 _ALGORITHM = {**_NAME, "algorithm": "The hash function."}
 
 
-def _write(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping[Operation, OperationSpec]:
+def _write_operation(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping[Operation, OperationSpec]:
     return {Operation.UPDATE: OperationSpec(handler, text, members)}
 
 
-def _use(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping[Operation, OperationSpec]:
+def _read_only_operation(
+    handler: Handler, text: str, members: Mapping[str, Field]
+) -> Mapping[Operation, OperationSpec]:
     """Define an operation that does not modify an existing key."""
     return {Operation.UPDATE: OperationSpec(handler, text, members, in_turn=False, reads=True)}
 
@@ -116,18 +109,18 @@ _BYOK = {
     )
 }
 _WRAPPED = {**_NAME, "destination": "The name of an RSA key that holds the destination's wrapping key."}
-_EXPORTED = {**_NAME, "what": f"One of {', '.join(exporting.WHAT)}."}
-_RESTORE = _write(transfer.restore, "Restore a key from a backup.", transfer.RESTORE)
+_EXPORTED = {**_NAME, "what": f"One of {', '.join(exporting.EXPORT_TYPES)}."}
+_RESTORE = _write_operation(transfer.restore, "Restore a key from a backup.", transfer.RESTORE)
 
 _PATHS: tuple[PathSpec, ...] = (
-    PathSpec("keys", {Operation.LIST: OperationSpec(keys.listed, "List the keys.", PAGING)}, "The keys."),
+    PathSpec("keys", {Operation.LIST: OperationSpec(keys.list_keys, "List the keys.", PAGING)}, "The keys."),
     PathSpec(
         "keys/{name}",
         {
             Operation.READ: OperationSpec(
                 keys.read, "Read the key's configuration and versions, without secret key material.", keys.READ
             ),
-            **_write(keys.create, "Create a key.", keys.CREATE),
+            **_write_operation(keys.create, "Create a key.", keys.CREATE),
             Operation.DELETE: OperationSpec(
                 keys.delete, "Delete the key. Requires deletion_allowed in its configuration."
             ),
@@ -137,25 +130,25 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "keys/{name}/config",
-        _write(keys.configure, "Update the key's configuration.", keys.CONFIG),
+        _write_operation(keys.configure, "Update the key's configuration.", keys.CONFIG),
         "A key's configuration.",
         captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/rotate",
-        _write(keys.rotate_now, "Create a new version of the key.", {}),
+        _write_operation(keys.rotate_now, "Create a new version of the key.", {}),
         "Rotates a key.",
         captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/trim",
-        _write(keys.trim, "Permanently remove the oldest versions of the key.", keys.TRIM),
+        _write_operation(keys.trim, "Permanently remove the oldest versions of the key.", keys.TRIM),
         "Trims a key.",
         captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/set-certificate",
-        _write(certificates.keep_chain, "Store the key's certificate chain.", certificates.CHAIN),
+        _write_operation(certificates.set_certificate, "Store the key's certificate chain.", certificates.CHAIN),
         "The certificate chain of a key.",
         captures=_NAME,
     ),
@@ -195,7 +188,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "versions",
         {
             Operation.LIST: OperationSpec(
-                versions.listed, "List the keys, each with its latest version.", versions.LIST_KEYS
+                versions.list_keys, "List the keys, each with its latest version.", versions.LIST_KEYS
             )
         },
         "The keys with their attributes.",
@@ -206,7 +199,7 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.READ: OperationSpec(
                 versions.read, "Read the attributes and the public key, without secret key material."
             ),
-            **_write(
+            **_write_operation(
                 versions.update, "Update the version's attributes, such as its allowed operations.", versions.UPDATE
             ),
         },
@@ -215,7 +208,7 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "deleted",
-        {Operation.LIST: OperationSpec(recovery.listed, "List the deleted keys.", versions.LIST_KEYS)},
+        {Operation.LIST: OperationSpec(recovery.list_deleted, "List the deleted keys.", versions.LIST_KEYS)},
         "The deleted keys that can be recovered.",
     ),
     PathSpec(
@@ -231,7 +224,7 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "recover/{name}",
-        _write(recovery.recover, "Recover the deleted key.", {}),
+        _write_operation(recovery.recover, "Recover the deleted key.", {}),
         "Recovers a deleted key.",
         captures=_NAME,
     ),
@@ -248,14 +241,14 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "sealed-restore",
-        _write(sealed.restore, "Restore a key from an encrypted backup.", sealed.RESTORE),
+        _write_operation(sealed.restore, "Restore a key from an encrypted backup.", sealed.RESTORE),
         "Restores a key from the output of sealed-backup.",
     ),
     PathSpec(
         "config/keys",
         {
             Operation.READ: OperationSpec(keys.read_config, "Read the configuration that applies to all keys."),
-            **_write(keys.write_config, "Update the configuration that applies to all keys.", keys.UPSERT),
+            **_write_operation(keys.write_config, "Update the configuration that applies to all keys.", keys.UPSERT),
         },
         "The configuration that applies to all keys of the mount.",
     ),
@@ -263,11 +256,11 @@ _PATHS: tuple[PathSpec, ...] = (
 )
 
 
-def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
+def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
     """Return the paths whose handlers may use the HSM."""
-    sign = _use(partial(signing.sign_input, hsm), "Sign data.", signing.SIGN_REQUEST)
-    verify = _use(partial(signing.verify, hsm), "Verify signatures or HMACs.", signing.VERIFY_REQUEST)
-    hmac = _use(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)
+    sign = _read_only_operation(partial(signing.sign_input, hsm), "Sign data.", signing.SIGN_REQUEST)
+    verify = _read_only_operation(partial(signing.verify, hsm), "Verify signatures or HMACs.", signing.VERIFY_REQUEST)
+    hmac = _read_only_operation(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)
     return (
         PathSpec("sign/{name}", sign, "Signs data with a key.", captures=_NAME),
         PathSpec("sign/{name}/{algorithm}", sign, "Signs data with a key.", captures=_ALGORITHM),
@@ -279,7 +272,7 @@ def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
             "versions/{name}",
             {
                 Operation.LIST: OperationSpec(versions.versions, "List the key's versions.", versions.LIST_VERSIONS),
-                **_write(
+                **_write_operation(
                     partial(versions.create, hsm),
                     "Create or import a version. Creates the key if it does not exist.",
                     versions.CREATE,
@@ -292,25 +285,29 @@ def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
         ),
         PathSpec(
             "keys/{name}/csr",
-            _use(partial(certificates.request, hsm), "Create a CSR that is signed by the key.", certificates.CSR),
+            _read_only_operation(
+                partial(certificates.create_csr, hsm), "Create a CSR that is signed by the key.", certificates.CSR
+            ),
             "Creates a certificate signing request (CSR) for a key.",
             captures=_NAME,
         ),
         PathSpec(
             "keys/{name}/import",
-            _write(partial(transfer.import_key, hsm), "Import an externally generated key.", transfer.IMPORT),
+            _write_operation(partial(transfer.import_key, hsm), "Import an externally generated key.", transfer.IMPORT),
             "Imports a key.",
             captures=_NAME,
         ),
         PathSpec(
             "keys/{name}/import_version",
-            _write(partial(transfer.import_version, hsm), "Import a new version of the key.", transfer.IMPORT_VERSION),
+            _write_operation(
+                partial(transfer.import_version, hsm), "Import a new version of the key.", transfer.IMPORT_VERSION
+            ),
             "Imports a key version.",
             captures=_NAME,
         ),
         PathSpec(
             "jose/{operation}/{name}",
-            _use(
+            _read_only_operation(
                 partial(jose.use, hsm),
                 "Perform an operation, such as sign or decrypt, with an algorithm of RFC 7518.",
                 USE,
@@ -320,20 +317,20 @@ def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
         ),
         PathSpec(
             "encrypt/{name}",
-            _use(partial(encryption.encrypt, hsm), "Encrypt data.", encryption.ENCRYPT_REQUEST),
+            _read_only_operation(partial(encryption.encrypt, hsm), "Encrypt data.", encryption.ENCRYPT_REQUEST),
             "Encrypts data with a key.",
             captures=_NAME,
             exists=encryption.key_exists,
         ),
         PathSpec(
             "decrypt/{name}",
-            _use(partial(encryption.decrypt, hsm), "Decrypt a ciphertext.", encryption.DECRYPT_REQUEST),
+            _read_only_operation(partial(encryption.decrypt, hsm), "Decrypt a ciphertext.", encryption.DECRYPT_REQUEST),
             "Decrypts data with a key.",
             captures=_NAME,
         ),
         PathSpec(
             "rewrap/{name}",
-            _use(
+            _read_only_operation(
                 partial(encryption.rewrap, hsm),
                 "Re-encrypt a ciphertext with a newer key version.",
                 encryption.REWRAP_REQUEST,
@@ -343,7 +340,9 @@ def _paths_of(hsm: Hsm) -> Sequence[PathSpec]:
         ),
         PathSpec(
             "datakey/{what}/{name}",
-            _use(partial(encryption.data_key, hsm), "Generate a data key and encrypt it.", encryption.DATA_KEY),
+            _read_only_operation(
+                partial(encryption.data_key, hsm), "Generate a data key and encrypt it.", encryption.DATA_KEY
+            ),
             "Generates data keys for envelope encryption.",
             captures={
                 **_NAME,

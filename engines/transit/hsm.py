@@ -26,17 +26,17 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import store
-from holdfast.engines.transit.key_types import TYPES, Family, KeyType, import_form, public_of
+from holdfast.engines.transit.key_types import TYPES, Family, KeyType, public_key_bytes, to_import_format
 from holdfast.engines.transit.keyring import Key, Version
-from holdfast.engines.transit.recovery import check_free
-from holdfast.engines.transit.showing import shown
-from holdfast.engines.transit.signatures import ASN1, PKCS1, Form, digest_for
+from holdfast.engines.transit.signatures import ASN1, PKCS1, SignatureOptions, digest_for
+from holdfast.engines.transit.soft_delete import check_name_available
+from holdfast.engines.transit.version_response import describe_version
 from holdfast.proto.errors import Conflict, InvalidArgument
 
 _TYPES = tuple(name for name in TYPES if name.startswith(("rsa-", "ecdsa-", "aes")))
 
 
-async def make(
+async def create_version(
     hsm: Hsm,
     ctx: HandlerContext,
     view: StorageView,
@@ -64,10 +64,10 @@ async def make(
 
     async def do(_: ActContext) -> Mapping[str, Any]:
         if private:
-            await hsm.bring(label, object_id, kind.name, import_form(kind, private))
-            created.append(Version(created=ctx.now, public=public_of(kind, private), hsm=object_id))
+            await hsm.bring(label, object_id, kind.name, to_import_format(kind, private))
+            created.append(Version(created=ctx.now, public=public_key_bytes(kind, private), hsm=object_id))
         else:
-            created.append(await _generated(hsm, label, object_id, kind, ctx.now))
+            created.append(await _generate_version(hsm, label, object_id, kind, ctx.now))
         return response_data  # filled in by `record`
 
     async def record(view: StorageView) -> None:
@@ -75,7 +75,7 @@ async def make(
         if (current and current.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
             raise Conflict("the key was concurrently replaced or deleted: retry")
         if current is None:
-            await check_free(view, name)
+            await check_name_available(view, name)
             key = Key(id=key_id, type=kind.name, latest=1, versions={1: created[0]}, imported=bool(private))
         else:
             key = msgspec.structs.replace(current, type=kind.name).with_version(created[0], imported=bool(private))
@@ -83,7 +83,7 @@ async def make(
         view.delete(f"{LEFTOVER}/{leftover}")
         store.save(view, name, current, key, {})
         if about is not None:
-            response_data.update({**shown(name, key, key.latest), **about})
+            response_data.update({**describe_version(name, key, key.latest), **about})
 
     return Response(data={}, act=Act(do=do, record=record))
 
@@ -103,7 +103,7 @@ async def rotate(
         planned[label] = object_id = context.random_bytes(ID_BYTES)
         mark_for_destruction(view, f"{label}:{object_id.hex()}", int(context.now.timestamp()) + TAKEN_S)
         return
-    version = await _generated(hsm, label, object_id, key.kind, context.now)
+    version = await _generate_version(hsm, label, object_id, key.kind, context.now)
     view.delete(f"{LEFTOVER}/{leftover}")
     store.save(view, name, key, key.with_version(version), {})
 
@@ -123,7 +123,7 @@ async def use(
     return await hsm.use(*arguments, iv=iv, aad=aad or b"")
 
 
-async def sign(hsm: Hsm, key: Key, number: int, data: bytes, form: Form) -> bytes:
+async def sign(hsm: Hsm, key: Key, number: int, data: bytes, form: SignatureOptions) -> bytes:
     """Sign in the HSM, in Vault's signature format. Raises InvalidArgument for unsupported options."""
     algorithm = f"ES{key.kind.size}"
     if key.kind.family is Family.RSA:
@@ -146,5 +146,5 @@ async def hmac(hsm: Hsm, key: Key, number: int, data: bytes, algorithm: str) -> 
     return await hsm.use(label_of(key.id), key.versions[number].hsm, key.type, "hmac", algorithm, data)
 
 
-async def _generated(hsm: Hsm, label: str, which: bytes, kind: KeyType, now: datetime) -> Version:
+async def _generate_version(hsm: Hsm, label: str, which: bytes, kind: KeyType, now: datetime) -> Version:
     return Version(created=now, public=await public_of_new(hsm, label, which, kind.name), hsm=which)

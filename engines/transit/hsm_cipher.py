@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from holdfast.core.plugin import Compute
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of
-from holdfast.engines.transit.ciphers import NONCE_BYTES, PKCS1, Cipher, cipher, refuse_padding
+from holdfast.engines.transit.ciphers import NONCE_BYTES, PKCS1, Cipher, cipher, reject_padding
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import InvalidArgument
 
@@ -31,7 +31,7 @@ class HsmCipher:
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
         if self._public is not None:
             return await self._public.encrypt(plaintext, context=context, associated=associated, padded=padded)
-        refuse_padding(padded)
+        reject_padding(padded)
         nonce = self._random_bytes(NONCE_BYTES)
         arguments = (*self._place, "encrypt", self._algorithm, plaintext)
         return nonce + await self._hsm.use(*arguments, iv=nonce, aad=associated)
@@ -44,6 +44,6 @@ class HsmCipher:
                 )
             algorithm = "RSA1_5" if padded == PKCS1 else "RSA-OAEP-256"
             return await self._hsm.use(*self._place, "decrypt", algorithm, ciphertext)
-        refuse_padding(padded)
+        reject_padding(padded)
         arguments = (*self._place, "decrypt", self._algorithm, ciphertext[NONCE_BYTES:])
         return await self._hsm.use(*arguments, iv=ciphertext[:NONCE_BYTES], aad=associated)

@@ -26,7 +26,7 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import cbc_key
 from holdfast.engines.transit.hsm import use as use_hsm
 from holdfast.engines.transit.keyring import Key
-from holdfast.engines.transit.showing import id_of, number_of
+from holdfast.engines.transit.version_response import id_of, number_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 
@@ -55,7 +55,7 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         valid = jose.verify(public, data["value"], data["signature"], data["algorithm"])
         return Response(data=identity | {"valid": valid})
     return Response(
-        data=identity | {name: _text(value) for name, value in (await _done(hsm, ctx, view, key, number)).items()}
+        data=identity | {name: _base64(value) for name, value in (await _perform(hsm, ctx, view, key, number)).items()}
     )
 
 
@@ -69,12 +69,12 @@ async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None
     key.check_use(number, DECRYPT, ctx.now)
 
 
-async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, number: int) -> dict[str, bytes]:
+async def _perform(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, number: int) -> dict[str, bytes]:
     operation, algorithm, value = ctx.fields["operation"], ctx.data["algorithm"], ctx.data["value"]
     if algorithm in jose.RSA_ENCRYPTION_ALGORITHMS and operation in (ENCRYPT, WRAP):
         return {"value": jose.encrypt(key.versions[number].public, value, algorithm)}
     if key.versions[number].hsm:
-        return await _done_by_hsm(hsm, ctx, key, number)
+        return await _perform_in_hsm(hsm, ctx, key, number)
     secret = (await store.material(view, key, number)).key
     if not secret:
         raise FailedPrecondition("this version can neither decrypt nor sign: only its public key was imported")
@@ -84,16 +84,16 @@ async def _done(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, numb
     if algorithm in jose.RSA_ENCRYPTION_ALGORITHMS:
         return {"value": await ctx.compute(jose.decrypt, secret, value, algorithm)}
     if operation in (WRAP, UNWRAP):
-        return {"value": _wrapped(secret, value) if operation == WRAP else _unwrapped(secret, value)}
+        return {"value": _wrap_key(secret, value) if operation == WRAP else _unwrap_key(secret, value)}
     if "CBC" in algorithm:
         iv, secret = _cbc_iv(ctx, value), cbc_key(key.versions[number], secret)
-        return {"value": _by_cbc(secret, value, iv, algorithm, encrypts=operation == ENCRYPT), "iv": iv}
+        return {"value": _apply_cbc(secret, value, iv, algorithm, encrypts=operation == ENCRYPT), "iv": iv}
     if operation == ENCRYPT:
-        return _encrypted(secret, value, ctx.data["aad"], ctx.random_bytes)
-    return {"value": _decrypted(secret, value, ctx.data)}
+        return _encrypt_gcm(secret, value, ctx.data["aad"], ctx.random_bytes)
+    return {"value": _decrypt_gcm(secret, value, ctx.data)}
 
 
-async def _done_by_hsm(hsm: Hsm, ctx: HandlerContext, key: Key, number: int) -> dict[str, bytes]:
+async def _perform_in_hsm(hsm: Hsm, ctx: HandlerContext, key: Key, number: int) -> dict[str, bytes]:
     operation, data, value = ctx.fields["operation"], ctx.data, ctx.data["value"]
     if "CBC" in data["algorithm"]:
         iv = _cbc_iv(ctx, value)
@@ -114,19 +114,19 @@ def _check_wrappable(value: bytes) -> None:
         raise InvalidArgument("for AES key wrap, value must have at least 16 bytes and a multiple of 8", field="value")
 
 
-def _wrapped(secret: bytes, value: bytes) -> bytes:
+def _wrap_key(secret: bytes, value: bytes) -> bytes:
     _check_wrappable(value)
     return keywrap.aes_key_wrap(secret, value)
 
 
-def _unwrapped(secret: bytes, value: bytes) -> bytes:
+def _unwrap_key(secret: bytes, value: bytes) -> bytes:
     try:
         return keywrap.aes_key_unwrap(secret, value)
     except keywrap.InvalidUnwrap:
         raise jose.decryption_failed() from None
 
 
-def _encrypted(
+def _encrypt_gcm(
     secret: bytes, value: bytes, aad: bytes | None, random_bytes: Callable[[int], bytes]
 ) -> dict[str, bytes]:
     iv = random_bytes(NONCE_BYTES)
@@ -137,7 +137,7 @@ def _gcm_parts(iv: bytes, sealed: bytes) -> dict[str, bytes]:
     return {"value": sealed[:-TAG_BYTES], "tag": sealed[-TAG_BYTES:], "iv": iv}
 
 
-def _decrypted(secret: bytes, value: bytes, data: Mapping[str, Any]) -> bytes:
+def _decrypt_gcm(secret: bytes, value: bytes, data: Mapping[str, Any]) -> bytes:
     iv, tag = _iv_and_tag(data)
     try:
         return AESGCM(secret).decrypt(iv, value + tag, data["aad"])
@@ -159,7 +159,7 @@ def _cbc_iv(ctx: HandlerContext, value: bytes) -> bytes:
     return iv
 
 
-def _by_cbc(secret: bytes, value: bytes, iv: bytes, algorithm: str, *, encrypts: bool) -> bytes:
+def _apply_cbc(secret: bytes, value: bytes, iv: bytes, algorithm: str, *, encrypts: bool) -> bytes:
     cipher, pkcs7 = Cipher(AES(secret), CBC(iv)), PKCS7(BLOCK_BYTES * 8) if algorithm.endswith("PAD") else None
     if encrypts:
         padder, encryptor = pkcs7 and pkcs7.padder(), cipher.encryptor()
@@ -182,5 +182,5 @@ def _iv_and_tag(data: Mapping[str, Any]) -> tuple[bytes, bytes]:
     return iv, tag
 
 
-def _text(value: bytes) -> str:
+def _base64(value: bytes) -> str:
     return base64.b64encode(value).decode()

@@ -10,14 +10,14 @@ import msgspec
 
 from holdfast.core.plugin import Compute, FeatureLevel, StorageView
 from holdfast.engines.transit import store
-from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, generate, public_of
+from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, generate, public_key_bytes
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _ID_BYTES = 16
 
 
-class Means(Protocol):
+class KeyContext(Protocol):
     """The parts of the context that request handlers and periodic jobs have in common."""
 
     @property
@@ -28,8 +28,8 @@ class Means(Protocol):
     def compute(self) -> Compute: ...
 
 
-async def make(
-    means: Means,
+async def create_key(
+    means: KeyContext,
     view: StorageView,
     name: str,
     kind: KeyType,
@@ -48,7 +48,7 @@ async def make(
         raise InvalidArgument(
             f"a key of type {kind.name} does not support key derivation with these settings", field="derived"
         )
-    version, secret = await _version(means, kind, key_size, CONVERGENT if convergent else 0)
+    version, secret = await _generate_version(means, kind, key_size, CONVERGENT if convergent else 0)
     key = Key(
         id=new_id(means),
         type=kind.name,
@@ -64,17 +64,17 @@ async def make(
     return key
 
 
-async def rotate(means: Means, view: StorageView, name: str, key: Key) -> Key:
+async def rotate(means: KeyContext, view: StorageView, name: str, key: Key) -> Key:
     """Generate and store a new version, and return the updated key."""
     if key.in_hsm:
         raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
-    version, secret = await _version(means, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
+    version, secret = await _generate_version(means, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
     rotated = key.with_version(await _separate_cbc(view, key, version))
     store.save(view, name, key, rotated, {rotated.latest: secret})
     return rotated
 
 
-def new_id(means: Means) -> str:
+def new_id(means: KeyContext) -> str:
     """Generate a random key id."""
     return means.random_bytes(_ID_BYTES).hex()
 
@@ -93,12 +93,14 @@ async def check_restorable(view: StorageView, key: Key) -> None:
         (await view.feature_level()).require(FeatureLevel.V0_3, "Restoring a key that has a separate AES-CBC key")
 
 
-async def _version(means: Means, kind: KeyType, key_size: int, convergent: int) -> tuple[Version, Material]:
+async def _generate_version(
+    means: KeyContext, kind: KeyType, key_size: int, convergent: int
+) -> tuple[Version, Material]:
     secret = await generate(kind, means.random_bytes, means.compute, key_size)
     return imported_version(means, kind, secret, convergent)
 
 
-def imported_version(means: Means, kind: KeyType, secret: bytes, convergent: int = 0) -> tuple[Version, Material]:
+def imported_version(means: KeyContext, kind: KeyType, secret: bytes, convergent: int = 0) -> tuple[Version, Material]:
     """Build a version from a private key, with a newly generated HMAC key."""
-    version = Version(created=means.now, public=public_of(kind, secret), convergent=convergent)
+    version = Version(created=means.now, public=public_key_bytes(kind, secret), convergent=convergent)
     return version, Material(key=secret, hmac_key=means.random_bytes(HMAC_BYTES_MIN))

@@ -194,7 +194,7 @@ def public_key(kind: KeyType, public: bytes) -> Any:
     return serialization.load_der_public_key(public)
 
 
-def public_of(kind: KeyType, key: bytes) -> bytes:
+def public_key_bytes(kind: KeyType, key: bytes) -> bytes:
     """Return the public key of a private key in storage format, or b"" for a symmetric key."""
     return _public(kind, private_key(kind, key).public_key()) if kind.has_public_key else b""
 
@@ -221,7 +221,7 @@ def private_pem(kind: KeyType, key: bytes) -> str:
     return pem.decode()
 
 
-def import_form(kind: KeyType, key: bytes) -> bytes:
+def to_import_format(kind: KeyType, key: bytes) -> bytes:
     """Encode a private key in the format that `read_private` accepts."""
     return _pkcs8(private_key(kind, key)) if kind.has_public_key else key
 
@@ -233,21 +233,21 @@ def read_private(kind: KeyType, given: bytes) -> bytes:
     """
     if kind.family is Family.AEAD:
         if len(given) != kind.size:
-            raise _no_key(f"a key of this type must have {kind.size} bytes")
+            raise _type_mismatch(f"a key of this type must have {kind.size} bytes")
         return given
     if kind.family is Family.HMAC:
         if not HMAC_BYTES_MIN <= len(given) <= HMAC_BYTES_MAX:
-            raise _no_key(f"a key of this type must have {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes")
+            raise _type_mismatch(f"a key of this type must have {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes")
         return given
     try:
         loaded = private_keys.read(given)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         # Not chained: the cause may quote the key.
-        raise _no_key("it must be PKCS #8 in DER, without a password") from None
-    return kept_form(kind, loaded)
+        raise _type_mismatch("it must be PKCS #8 in DER, without a password") from None
+    return to_storage_format(kind, loaded)
 
 
-def kept_form(kind: KeyType, key: Any) -> bytes:
+def to_storage_format(kind: KeyType, key: Any) -> bytes:
     """Convert an asymmetric private key to storage format. Raises InvalidArgument if its type is not `kind`."""
     _check_type(kind, key.public_key())
     if kind.imports_public_key:
@@ -279,8 +279,8 @@ def _check_type(kind: KeyType, public: Any) -> None:
         case _:
             actual = next((name for name, key_class in _ML_PUBLIC.items() if isinstance(public, key_class)), "")
     if actual != kind.name:
-        raise _no_key(f"it is {'a key of type ' + actual if actual else 'of an unsupported type'}")
+        raise _type_mismatch(f"it is {'a key of type ' + actual if actual else 'of an unsupported type'}")
 
 
-def _no_key(why: str) -> InvalidArgument:
+def _type_mismatch(why: str) -> InvalidArgument:
     return InvalidArgument(f"the imported key does not match the key type: {why}", field="ciphertext")

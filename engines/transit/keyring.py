@@ -55,7 +55,7 @@ class Material(msgspec.Struct, frozen=True, kw_only=True):
         return "<Material>"
 
 
-class Moment(msgspec.Struct, frozen=True):
+class BackupEvent(msgspec.Struct, frozen=True):
     """The time of a backup or restore, and the key's latest version at that time."""
 
     time: datetime
@@ -92,8 +92,8 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     version_ttl_s: int = 0
     imported: bool = False
     allow_rotation: bool = False
-    backed_up: Moment | None = None
-    restored: Moment | None = None
+    backed_up: BackupEvent | None = None
+    restored: BackupEvent | None = None
     from_vault_api: bool = False
 
     @property
@@ -144,7 +144,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             self,
             min_decryption=self.min_decryption if decryption is None else max(decryption, 1),
             min_encryption=self.min_encryption if encryption is None else encryption,
-            deletion_allowed=_either(changes["deletion_allowed"], self.deletion_allowed),
+            deletion_allowed=_value_or(changes["deletion_allowed"], self.deletion_allowed),
             exportable=self.exportable or bool(changes["exportable"]),
             allow_plaintext_backup=self.allow_plaintext_backup or bool(changes["allow_plaintext_backup"]),
             auto_rotate_s=self.auto_rotate_s if period_s is None else check_period(period_s),
@@ -222,5 +222,5 @@ def check_period(seconds: int) -> int:
     return seconds
 
 
-def _either(given: bool | None, otherwise: bool) -> bool:  # noqa: FBT001  (a choice between two booleans)
+def _value_or(given: bool | None, otherwise: bool) -> bool:  # noqa: FBT001  (a choice between two booleans)
     return otherwise if given is None else given

@@ -13,24 +13,24 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.encryption import CONTEXT
-from holdfast.engines.transit.key_creation import make, rotate
+from holdfast.engines.transit.key_creation import create_key, rotate
 from holdfast.engines.transit.key_types import (
     DEFAULT,
     HMAC_BYTES_MAX,
     HMAC_BYTES_MIN,
     NAMES,
     Family,
-    public_of,
+    public_key_bytes,
     public_pem,
     type_of,
 )
-from holdfast.engines.transit.keyring import Key, Moment, Version, check_period
+from holdfast.engines.transit.keyring import BackupEvent, Key, Version, check_period
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
-VERSIONS_GOOD = 1000
+VERSIONS_WARNING_THRESHOLD = 1000
 """Responses include a warning above this number of versions. The hard limit is `store.KEY_BYTES_MAX`."""
 
-_TERRAFORMS = "min_encryption_versoin"
+_TERRAFORM_ALIAS = "min_encryption_versoin"
 
 TYPE = Text("The key type. Defaults to aes256-gcm96.", choices=NAMES)
 PARAMETER_SET = Text("The parameter set: 44, 65 or 87 for ml-dsa; 768 or 1024 for ml-kem.", bytes_max=8)
@@ -58,7 +58,7 @@ CREATE = {
 CONFIG = {
     "min_decryption_version": Integer("The oldest version that may decrypt and verify."),
     "min_encryption_version": Integer("The oldest version that may encrypt and sign. 0 sets no minimum."),
-    _TERRAFORMS: Integer(
+    _TERRAFORM_ALIAS: Integer(
         "An alias of min_encryption_version that Terraform's provider sends.", deprecated="min_encryption_version"
     ),
     "deletion_allowed": Boolean("Allow deleting the key."),
@@ -85,8 +85,8 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
             raise InvalidArgument(f"key_size must be {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes", field="key_size")
     period_s = check_period(data["auto_rotate_period"])
     if (existing := await store.find(view, name)) is not None:
-        return await _answer(view, name, existing, "a key with this name already exists and was not changed")
-    key = await make(
+        return await _key_response(view, name, existing, "a key with this name already exists and was not changed")
+    key = await create_key(
         ctx,
         view,
         name,
@@ -98,7 +98,7 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
         allow_plaintext_backup=data["allow_plaintext_backup"],
         auto_rotate_s=period_s,
     )
-    return await _answer(view, name, key)
+    return await _key_response(view, name, key)
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -106,10 +106,10 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.find(view, ctx.fields["name"])
     if key is None:
         raise NotFound("no key with this name exists")
-    return await _answer(view, ctx.fields["name"], key, context=ctx.data["context"])
+    return await _key_response(view, ctx.fields["name"], key, context=ctx.data["context"])
 
 
-async def listed(ctx: HandlerContext, view: StorageView) -> Response:
+async def list_keys(ctx: HandlerContext, view: StorageView) -> Response:
     """List the key names."""
     names, warnings = await names_in(ctx, view, store.KEYS)
     return Response(data={"keys": names}, warnings=warnings)
@@ -119,18 +119,18 @@ async def configure(ctx: HandlerContext, view: StorageView) -> Response:
     """Update a key's configuration."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
-    misspelt = ctx.data[_TERRAFORMS]
+    misspelt = ctx.data[_TERRAFORM_ALIAS]
     changes = ctx.data if misspelt is None else {**ctx.data, "min_encryption_version": misspelt}
     changed = key.with_config(changes)
     store.save(view, name, key, changed, {})
-    return await _answer(view, name, changed)
+    return await _key_response(view, name, changed)
 
 
 async def rotate_now(ctx: HandlerContext, view: StorageView) -> Response:
     """Rotate a key by generating a new version."""
     name = ctx.fields["name"]
     key = await rotate(ctx, view, name, await store.load(view, name))
-    return await _answer(view, name, key)
+    return await _key_response(view, name, key)
 
 
 async def trim(ctx: HandlerContext, view: StorageView) -> Response:
@@ -140,7 +140,7 @@ async def trim(ctx: HandlerContext, view: StorageView) -> Response:
     trimmed = key.trimmed(ctx.data["min_available_version"])
     await check_unprotected(view)
     store.save(view, name, key, trimmed, {})
-    return await _answer(view, name, trimmed)
+    return await _key_response(view, name, trimmed)
 
 
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
@@ -169,16 +169,16 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     return await read_config(ctx, view)
 
 
-async def _answer(view: StorageView, name: str, key: Key, *warnings: str, context: bytes = b"") -> Response:
+async def _key_response(view: StorageView, name: str, key: Key, *warnings: str, context: bytes = b"") -> Response:
     """Build the response for a key, adding a warning if it has too many versions."""
-    if len(key.versions) > VERSIONS_GOOD:
+    if len(key.versions) > VERSIONS_WARNING_THRESHOLD:
         warnings += (
             f"the key has {len(key.versions)} versions, which slows every request down: trim the oldest versions",
         )
-    return Response(data=await _shown(view, name, key, context), warnings=warnings)
+    return Response(data=await _describe_key(view, name, key, context), warnings=warnings)
 
 
-async def _shown(view: StorageView, name: str, key: Key, context: bytes) -> dict[str, Any]:
+async def _describe_key(view: StorageView, name: str, key: Key, context: bytes) -> dict[str, Any]:
     """Describe a key in Vault's response format. `context` is used to derive the public keys of a derived key."""
     kind = key.kind
     data: dict[str, Any] = {
@@ -208,9 +208,9 @@ async def _shown(view: StorageView, name: str, key: Key, context: bytes) -> dict
     if key.imported:
         data["imported_key_allow_rotation"] = key.allow_rotation
     if key.backed_up:
-        data["backup_info"] = _moment(key.backed_up)
+        data["backup_info"] = _describe_backup_event(key.backed_up)
     if key.restored:
-        data["restore_info"] = _moment(key.restored)
+        data["restore_info"] = _describe_backup_event(key.restored)
     if key.derived:
         data |= {"kdf": "hkdf_sha256", "convergent_encryption": key.convergent}
         if key.convergent:
@@ -218,7 +218,7 @@ async def _shown(view: StorageView, name: str, key: Key, context: bytes) -> dict
     if kind.family is not Family.HMAC:
         usable = {number: version for number, version in sorted(key.versions.items()) if number >= key.min_decryption}
         data["keys"] = {
-            str(number): await _version(view, key, number, version, context)
+            str(number): await _describe_version(view, key, number, version, context)
             if kind.has_public_key
             else _seconds(version)
             for number, version in usable.items()
@@ -230,16 +230,18 @@ def _seconds(version: Version) -> int:
     return int(version.created.timestamp())
 
 
-def _moment(moment: Moment) -> dict[str, Any]:
+def _describe_backup_event(moment: BackupEvent) -> dict[str, Any]:
     return {"time": rfc3339(moment.time), "version": moment.version}
 
 
-async def _version(view: StorageView, key: Key, number: int, version: Version, context: bytes) -> dict[str, Any]:
+async def _describe_version(
+    view: StorageView, key: Key, number: int, version: Version, context: bytes
+) -> dict[str, Any]:
     kind, public = key.kind, version.public
     if key.derived:
         public = b""
         if context:
-            public = public_of(kind, signing_seed(key, number, await store.material(view, key, number), context))
+            public = public_key_bytes(kind, signing_seed(key, number, await store.material(view, key, number), context))
     text = base64.b64encode(public).decode() if kind.family is Family.ED25519 else public_pem(kind, public)
     return {
         "name": f"P-{kind.name.removeprefix('ecdsa-p').upper()}" if kind.family is Family.ECDSA else kind.name,

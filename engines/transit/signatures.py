@@ -51,7 +51,7 @@ def hashlib_name(algorithm: str) -> str:
 
 
 @dataclass(frozen=True)
-class Form:
+class SignatureOptions:
     """Signature options. `algorithm` and `salt` apply to RSA. `prehashed` means that the input is already a digest."""
 
     hash: str = "sha2-256"
@@ -73,16 +73,18 @@ class Form:
             )
 
 
-def sign(kind: KeyType, secret: bytes, data: bytes, form: Form) -> bytes:
+def sign(kind: KeyType, secret: bytes, data: bytes, form: SignatureOptions) -> bytes:
     """Sign the data. Raises InvalidArgument for invalid options or input."""
     key = private_key(kind, secret)
     signature: bytes
     match kind.family:
         case Family.RSA:
-            signature = key.sign(digest_for(data, form), _padding(kind, form, signs=True), _hashed(form))
+            signature = key.sign(digest_for(data, form), _padding(kind, form, signs=True), _prehashed(form))
         case Family.ECDSA:
             digest = digest_for(data, form)
-            signature = key.sign(digest, ec.ECDSA(utils.Prehashed(_hash_as_long(digest)), deterministic_signing=True))
+            signature = key.sign(
+                digest, ec.ECDSA(utils.Prehashed(_hash_with_same_length(digest)), deterministic_signing=True)
+            )
             if form.marshaling == JWS:
                 signature = to_jws(signature, kind.size)
         case _:
@@ -90,16 +92,16 @@ def sign(kind: KeyType, secret: bytes, data: bytes, form: Form) -> bytes:
     return signature
 
 
-def is_genuine(kind: KeyType, public: bytes, data: bytes, signature: bytes, form: Form) -> bool:
+def verify_signature(kind: KeyType, public: bytes, data: bytes, signature: bytes, form: SignatureOptions) -> bool:
     """Return whether the signature is valid for the data and key. Raises InvalidArgument if it is malformed."""
     key = public_key(kind, public)
     try:
         match kind.family:
             case Family.RSA:
-                key.verify(signature, digest_for(data, form), _padding(kind, form, signs=False), _hashed(form))
+                key.verify(signature, digest_for(data, form), _padding(kind, form, signs=False), _prehashed(form))
             case Family.ECDSA:
                 digest = digest_for(data, form)
-                key.verify(_asn1(signature, form), digest, ec.ECDSA(utils.Prehashed(_hash_as_long(digest))))
+                key.verify(_asn1(signature, form), digest, ec.ECDSA(utils.Prehashed(_hash_with_same_length(digest))))
             case _:
                 key.verify(signature, data)
     except InvalidSignature:
@@ -107,14 +109,14 @@ def is_genuine(kind: KeyType, public: bytes, data: bytes, signature: bytes, form
     return True
 
 
-def as_text(signature: bytes, form: Form) -> str:
+def encode_signature(signature: bytes, form: SignatureOptions) -> str:
     """Encode a signature as base64 (base64url for JWS), without the version prefix."""
     if form.marshaling == JWS:
         return base64.urlsafe_b64encode(signature).rstrip(b"=").decode()
     return base64.b64encode(signature).decode()
 
 
-def from_text(text: str, form: Form) -> bytes:
+def decode_signature(text: str, form: SignatureOptions) -> bytes:
     """Decode a signature that `as_text` encoded. Raises InvalidArgument."""
     try:
         if form.marshaling == JWS:
@@ -128,7 +130,7 @@ def from_text(text: str, form: Form) -> bytes:
         ) from None
 
 
-def _asn1(signature: bytes, form: Form) -> bytes:
+def _asn1(signature: bytes, form: SignatureOptions) -> bytes:
     if form.marshaling == JWS:
         return from_jws(signature)
     try:
@@ -138,7 +140,7 @@ def _asn1(signature: bytes, form: Form) -> bytes:
     return signature
 
 
-def digest_for(data: bytes, form: Form) -> bytes:
+def digest_for(data: bytes, form: SignatureOptions) -> bytes:
     """Return the digest to sign. Raises InvalidArgument if prehashed input has the wrong length."""
     if not form.prehashed:
         return digest_of(form.hash, data)
@@ -147,11 +149,11 @@ def digest_for(data: bytes, form: Form) -> bytes:
     return data
 
 
-def _hashed(form: Form) -> Any:
+def _prehashed(form: SignatureOptions) -> Any:
     return utils.NoDigestInfo() if form.hash == NO_HASH else utils.Prehashed(_HASHES[form.hash]())
 
 
-def _hash_as_long(digest: bytes) -> hashes.HashAlgorithm:
+def _hash_with_same_length(digest: bytes) -> hashes.HashAlgorithm:
     """Return any hash algorithm with this digest's length. ECDSA treats the digest as a number, so only its length
     matters.
     """
@@ -162,7 +164,7 @@ def _hash_as_long(digest: bytes) -> hashes.HashAlgorithm:
     )
 
 
-def _padding(kind: KeyType, form: Form, *, signs: bool) -> padding.AsymmetricPadding:
+def _padding(kind: KeyType, form: SignatureOptions, *, signs: bool) -> padding.AsymmetricPadding:
     if form.algorithm == PKCS1:
         return padding.PKCS1v15()
     hashed = _HASHES[form.hash]()

@@ -14,10 +14,10 @@ from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import signing_seed
-from holdfast.engines.transit.encryption import CONTEXT, DATA_BYTES_MAX, KEY_VERSION, split
+from holdfast.engines.transit.encryption import CONTEXT, DATA_BYTES_MAX, KEY_VERSION, split_version_prefix
 from holdfast.engines.transit.hsm import hmac as hmac_by_hsm
 from holdfast.engines.transit.hsm import sign as sign_by_hsm
-from holdfast.engines.transit.key_types import Family, public_of
+from holdfast.engines.transit.key_types import Family, public_key_bytes
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.engines.transit.signatures import (
     ASN1,
@@ -26,13 +26,13 @@ from holdfast.engines.transit.signatures import (
     NO_HASH,
     PKCS1,
     PSS,
-    Form,
     HashName,
-    as_text,
-    from_text,
+    SignatureOptions,
+    decode_signature,
+    encode_signature,
     hashlib_name,
-    is_genuine,
     sign,
+    verify_signature,
 )
 from holdfast.proto.errors import InvalidArgument
 
@@ -51,7 +51,7 @@ VERIFY: Mapping[str, Field] = {
 }
 
 _HASH = HashName("The hash function; sha2-256 by default.", choices=(*HASHES, NO_HASH))
-_FORM: Mapping[str, Field] = {
+_SIGNATURE_PARAMETERS: Mapping[str, Field] = {
     "hash_algorithm": _HASH,
     "algorithm": HashName("An alias of hash_algorithm.", choices=_HASH.choices, deprecated="hash_algorithm"),
     "prehashed": Boolean("Whether the input is already a digest.", default=False),
@@ -63,8 +63,8 @@ _FORM: Mapping[str, Field] = {
         rule="auto, hash or a number",
     ),
 }
-SIGN_REQUEST = {**with_batch(SIGN), **_FORM, "key_version": KEY_VERSION}
-VERIFY_REQUEST = {**with_batch(VERIFY), **_FORM}
+SIGN_REQUEST = {**with_batch(SIGN), **_SIGNATURE_PARAMETERS, "key_version": KEY_VERSION}
+VERIFY_REQUEST = {**with_batch(VERIFY), **_SIGNATURE_PARAMETERS}
 HMAC_REQUEST = {
     **with_batch(HMAC),
     "algorithm": HashName("The hash function; sha2-256 by default.", choices=HASHES),
@@ -75,7 +75,7 @@ HMAC_REQUEST = {
 async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Sign one input or a batch of inputs."""
     key = await store.load(view, ctx.fields["name"])
-    form = _form(ctx, key)
+    form = _signature_options(ctx, key)
     version = key.version_to_use(ctx.data["key_version"])
     key.check_use(version, attributes.SIGN, ctx.now)
     in_hsm = bool(key.versions[version].hsm)
@@ -85,16 +85,16 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         private = signing_seed(key, version, secret, item["context"])
-        data = _needed(item, "input") if ctx.data["batch_input"] else item["input"] or b""
+        data = _required_input(item, "input") if ctx.data["batch_input"] else item["input"] or b""
         if in_hsm:
             signature = await sign_by_hsm(hsm, key, version, data, form)
         elif key.kind.is_costly:
             signature = await ctx.compute(sign, key.kind, private, data, form)
         else:
             signature = sign(key.kind, private, data, form)
-        result = {"signature": f"vault:v{version}:{as_text(signature, form)}", "key_version": version}
+        result = {"signature": f"vault:v{version}:{encode_signature(signature, form)}", "key_version": version}
         if key.derived:
-            result["public_key"] = base64.b64encode(public_of(key.kind, private)).decode()
+            result["public_key"] = base64.b64encode(public_key_bytes(key.kind, private)).decode()
         return result
 
     return await answer(ctx.data, SIGN, one, blank={"key_version": 0})
@@ -111,16 +111,16 @@ async def verify(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         )
     if supplied == {"hmac"}:
         return await _verify_hmacs(hsm, ctx, view, key)
-    form, secrets = _form(ctx, key), store.Materials(view, key)
+    form, secrets = _signature_options(ctx, key), store.MaterialCache(view, key)
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
-        version, text = split(item["signature"], "signature")
+        version, text = split_version_prefix(item["signature"], "signature")
         key.check_readable(version, "signature")
         key.check_use(version, attributes.VERIFY, ctx.now)
         public = key.versions[version].public
         if key.derived:
-            public = public_of(key.kind, signing_seed(key, version, await secrets.of(version), item["context"]))
-        return {"valid": is_genuine(key.kind, public, item["input"] or b"", from_text(text, form), form)}
+            public = public_key_bytes(key.kind, signing_seed(key, version, await secrets.of(version), item["context"]))
+        return {"valid": verify_signature(key.kind, public, item["input"] or b"", decode_signature(text, form), form)}
 
     return await answer(ctx.data, VERIFY, one, blank={"valid": False})
 
@@ -131,16 +131,16 @@ async def hmac(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     algorithm = _algorithm(ctx, "algorithm", HASHES)
     version = key.version_to_use(ctx.data["key_version"])
     key.check_use(version, attributes.SIGN, ctx.now)
-    secrets = store.Materials(view, key)
+    secrets = store.MaterialCache(view, key)
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
-        digest = await _hmac(hsm, key, secrets, version, _needed(item, "input"), algorithm)
+        digest = await _hmac(hsm, key, secrets, version, _required_input(item, "input"), algorithm)
         return {"hmac": f"vault:v{version}:{base64.b64encode(digest).decode()}"}
 
     return await answer(ctx.data, HMAC, one)
 
 
-async def _hmac(hsm: Hsm, key: Key, secrets: store.Materials, version: int, data: bytes, algorithm: str) -> bytes:
+async def _hmac(hsm: Hsm, key: Key, secrets: store.MaterialCache, version: int, data: bytes, algorithm: str) -> bytes:
     if key.versions[version].hsm:
         return await hmac_by_hsm(hsm, key, version, data, algorithm)
     secret = await secrets.of(version)
@@ -149,10 +149,10 @@ async def _hmac(hsm: Hsm, key: Key, secrets: store.Materials, version: int, data
 
 
 async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key) -> Response:
-    algorithm, secrets = _algorithm(ctx, "hash_algorithm", HASHES), store.Materials(view, key)
+    algorithm, secrets = _algorithm(ctx, "hash_algorithm", HASHES), store.MaterialCache(view, key)
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
-        version, text = split(item["hmac"], "hmac")
+        version, text = split_version_prefix(item["hmac"], "hmac")
         key.check_readable(version, "hmac")
         key.check_use(version, attributes.VERIFY, ctx.now)
         try:
@@ -165,12 +165,12 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
     return await answer(ctx.data, VERIFY, one, blank={"valid": False})
 
 
-def _form(ctx: HandlerContext, key: Key) -> Form:
+def _signature_options(ctx: HandlerContext, key: Key) -> SignatureOptions:
     """Parse the request's signature options. Raises InvalidArgument if the key does not support them."""
     if not key.kind.signs:
         raise InvalidArgument(f"a key of type {key.type} does not support signing or verification", field="name")
     data = ctx.data
-    form = Form(
+    form = SignatureOptions(
         hash=_algorithm(ctx, "hash_algorithm", _HASH.choices),
         marshaling=data["marshaling_algorithm"] or ASN1,
         algorithm=data["signature_algorithm"] or PSS,
@@ -188,7 +188,7 @@ def _algorithm(ctx: HandlerContext, member: str, choices: tuple[str, ...]) -> st
     return algorithm
 
 
-def _needed(item: Mapping[str, Any], name: str) -> bytes:
+def _required_input(item: Mapping[str, Any], name: str) -> bytes:
     data: bytes | None = item[name]
     if data is None:
         raise InvalidArgument(f"{name} is missing: send the data, in base64", field=name)

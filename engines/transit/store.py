@@ -2,7 +2,7 @@
 
 keys/<name>              the key's metadata (`keyring.Key`)
 material/<id>/<version>  the secrets of a version (`keyring.Material`)
-deleted/<name>           a soft-deleted key (`recovery.py`)
+deleted/<name>           a soft-deleted key (`soft_delete.py`)
 due/<hour>/<name>        an index of automatic rotations, by hours since the Unix epoch
 hsm-leftover/…           HSM objects to destroy (`core/plugin/helpers/crypto/hsm.py`)
 config/no-upsert         present if an encrypt request must not create a missing key
@@ -80,7 +80,7 @@ def _material(record: bytes) -> Material:
     return decoded
 
 
-class Materials:
+class MaterialCache:
     """A per-request cache of a key's material, by version."""
 
     def __init__(self, view: StorageView, key: Key) -> None:
@@ -114,11 +114,11 @@ def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: 
 
 def remove(view: StorageView, name: str, key: Key) -> None:
     """Delete a key's record and its material."""
-    set_aside(view, name, key)
+    remove_metadata(view, name, key)
     remove_material(view, key)
 
 
-def set_aside(view: StorageView, name: str, key: Key) -> None:
+def remove_metadata(view: StorageView, name: str, key: Key) -> None:
     """Delete a key's record but retain its material, so that `save` can restore the key."""
     view.delete(f"{KEYS}/{name}")
     _schedule(view, name, key, None)

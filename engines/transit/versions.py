@@ -11,13 +11,13 @@ from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
 from holdfast.engines.transit import store
-from holdfast.engines.transit.hsm import make as make_in_hsm
-from holdfast.engines.transit.key_creation import imported_version, make, new_id, rotate
+from holdfast.engines.transit.hsm import create_version as make_in_hsm
+from holdfast.engines.transit.key_creation import create_key, imported_version, new_id, rotate
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE
-from holdfast.engines.transit.recovery import check_free, described
-from holdfast.engines.transit.showing import number_of
+from holdfast.engines.transit.soft_delete import check_name_available, describe_with_rules
+from holdfast.engines.transit.version_response import number_of
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 CREATE = {
@@ -58,52 +58,54 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
             )
         base_key = msgspec.structs.replace(before, type=kind.name)
     if before is None:
-        await check_free(view, name)
+        await check_name_available(view, name)
     in_hsm = bool(before and before.in_hsm) if ctx.data["hsm"] is None else ctx.data["hsm"]
     if before is not None and before.in_hsm is not in_hsm:
         raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
     if in_hsm:
         deletion_rules = (await rules(view)).shown()
         if supplied_key is None:
-            return await make_in_hsm(hsm, ctx, view, before, kind, lambda key: _changed(ctx, key), deletion_rules)
-        private, allow_rotation = await _read(ctx, kind, supplied_key), _rotates(before)
+            return await make_in_hsm(
+                hsm, ctx, view, before, kind, lambda key: _apply_attributes(ctx, key), deletion_rules
+            )
+        private, allow_rotation = await _read_private_key(ctx, kind, supplied_key), _allows_rotation(before)
 
         def brought(key: Key) -> Key:
-            return _changed(ctx, msgspec.structs.replace(key, allow_rotation=allow_rotation))
+            return _apply_attributes(ctx, msgspec.structs.replace(key, allow_rotation=allow_rotation))
 
         return await make_in_hsm(hsm, ctx, view, before, kind, brought, deletion_rules, private=private)
     if supplied_key is not None:
-        key, secret = await _imported(ctx, base_key, kind, supplied_key)
+        key, secret = await _import_version(ctx, base_key, kind, supplied_key)
         secrets = {key.latest: secret}
     elif base_key is not None:
         key, secrets = await rotate(ctx, view, name, base_key), {}
     else:
-        key, secrets = await make(ctx, view, name, kind, key_size=_size(kind)), {}
-    key = _changed(ctx, key)
+        key, secrets = await create_key(ctx, view, name, kind, key_size=_size(kind)), {}
+    key = _apply_attributes(ctx, key)
     store.save(view, name, before, key, secrets)
-    return Response(data=await described(view, name, key, key.latest))
+    return Response(data=await describe_with_rules(view, name, key, key.latest))
 
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the attributes of a version."""
-    name, key, number = await _asked(ctx, view)
+    name, key, number = await _requested_version(ctx, view)
     before = key.versions[number].attributes or Attributes()
-    changed = _with(key, number, before.changed(ctx.data, ctx.now))
+    changed = _with_attributes(key, number, before.changed(ctx.data, ctx.now))
     changed = msgspec.structs.replace(changed, from_vault_api=key.obeys_deletion_allowed)
     store.save(view, name, key, changed, {})
-    return Response(data=await described(view, name, changed, number))
+    return Response(data=await describe_with_rules(view, name, changed, number))
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a version with its attributes."""
-    return Response(data=await described(view, *await _asked(ctx, view)))
+    return Response(data=await describe_with_rules(view, *await _requested_version(ctx, view)))
 
 
-async def listed(ctx: HandlerContext, view: StorageView) -> Response:
+async def list_keys(ctx: HandlerContext, view: StorageView) -> Response:
     """List the keys, each with its latest version."""
     names, warnings = await names_in(ctx, view, store.KEYS)
     info = {
-        name: await described(view, name, key, key.latest)
+        name: await describe_with_rules(view, name, key, key.latest)
         async for name in paced(names)
         if (key := await store.find(view, name))
     }
@@ -117,11 +119,11 @@ async def versions(ctx: HandlerContext, view: StorageView) -> Response:
     if key is None:
         raise NotFound("no key with this name exists")
     numbers = [number for number in sorted(key.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): await described(view, name, key, number) async for number in paced(numbers)}
+    info = {str(number): await describe_with_rules(view, name, key, number) async for number in paced(numbers)}
     return Response(data={"keys": list(info), "key_info": info})
 
 
-async def _asked(ctx: HandlerContext, view: StorageView) -> tuple[str, Key, int]:
+async def _requested_version(ctx: HandlerContext, view: StorageView) -> tuple[str, Key, int]:
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
@@ -129,12 +131,12 @@ async def _asked(ctx: HandlerContext, view: StorageView) -> tuple[str, Key, int]
     return name, key, number_of(key, ctx.fields["version"])
 
 
-async def _imported(ctx: HandlerContext, before: Key | None, kind: KeyType, given: bytes) -> tuple[Key, Material]:
+async def _import_version(ctx: HandlerContext, before: Key | None, kind: KeyType, given: bytes) -> tuple[Key, Material]:
     """Return the key with an imported version added, and that version's material."""
-    version, secret = imported_version(ctx, kind, await _read(ctx, kind, given))
+    version, secret = imported_version(ctx, kind, await _read_private_key(ctx, kind, given))
     if before is not None:
         changed = before.with_version(version, imported=True)
-        return msgspec.structs.replace(changed, allow_rotation=_rotates(before)), secret
+        return msgspec.structs.replace(changed, allow_rotation=_allows_rotation(before)), secret
     size = len(secret.key) if kind.family is Family.HMAC else 0
     key = Key(
         id=new_id(ctx),
@@ -148,7 +150,7 @@ async def _imported(ctx: HandlerContext, before: Key | None, kind: KeyType, give
     return key, secret
 
 
-async def _read(ctx: HandlerContext, kind: KeyType, given: bytes) -> bytes:
+async def _read_private_key(ctx: HandlerContext, kind: KeyType, given: bytes) -> bytes:
     """Validate an imported private key and convert it to storage format."""
     try:
         return await ctx.compute(read_private, kind, given)
@@ -156,21 +158,21 @@ async def _read(ctx: HandlerContext, kind: KeyType, given: bytes) -> bytes:
         raise InvalidArgument(error.message, field="private_key") from None
 
 
-def _rotates(before: Key | None) -> bool:
+def _allows_rotation(before: Key | None) -> bool:
     """Return `allow_rotation` for a key after an import: a key that could be rotated before still can."""
     return before is None or before.allow_rotation or not before.imported
 
 
-def _changed(ctx: HandlerContext, key: Key) -> Key:
+def _apply_attributes(ctx: HandlerContext, key: Key) -> Key:
     """Return the key with the request's attributes applied to its latest version."""
     current = key.versions[key.latest].attributes or Attributes()
-    return _with(key, key.latest, current.changed(ctx.data, ctx.now))
+    return _with_attributes(key, key.latest, current.changed(ctx.data, ctx.now))
 
 
 def _size(kind: KeyType) -> int:
     return HMAC_BYTES_MIN if kind.family is Family.HMAC else 0
 
 
-def _with(key: Key, number: int, changed: Attributes) -> Key:
+def _with_attributes(key: Key, number: int, changed: Attributes) -> Key:
     version: Version = msgspec.structs.replace(key.versions[number], attributes=changed)
     return msgspec.structs.replace(key, versions={**key.versions, number: version})

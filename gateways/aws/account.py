@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
-from holdfast.engines.kv.versions import suffix_of
+from holdfast.engines.kv.versions import arn_suffix
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
 from holdfast.gateways.aws.names import AwsConfig, name_of, path_of, without_suffix
 from holdfast.gateways.common.bodies import check_value_count
@@ -90,7 +90,7 @@ class Account:
                 secret = await read(path_of(name))
             except NotFound:
                 secret = {}
-            if secret and suffix_of((secret.get("secret") or secret)["id"]) == suffix:
+            if secret and arn_suffix((secret.get("secret") or secret)["id"]) == suffix:
                 return path_of(name), secret
         return path_of(whole), await read(path_of(whole))  # a partial ARN, without the suffix
 

@@ -64,7 +64,7 @@ SCHEDULED = (
 
 def code_of(error: HoldfastError) -> str:
     """Return the AWS code of an error."""
-    return error.details.get(_CODE) or _BY_KIND.get(error.details.get("kind", "")) or _known(error)[1]
+    return error.details.get(_CODE) or _BY_KIND.get(error.details.get("kind", "")) or _status_and_code(error)[1]
 
 
 def message_of(error: HoldfastError) -> str:
@@ -74,7 +74,7 @@ def message_of(error: HoldfastError) -> str:
 
 def error_response(error: HoldfastError) -> AwsResponse:
     """Return the response for an error."""
-    status = 400 if _CODE in error.details else _known(error)[0]
+    status = 400 if _CODE in error.details else _status_and_code(error)[0]
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
     code = code_of(error)
     # Some clients read "message" and others "Message".
@@ -83,5 +83,5 @@ def error_response(error: HoldfastError) -> AwsResponse:
     return AwsResponse(body, status, ((b"x-amzn-errortype", code.encode()), *retry))
 
 
-def _known(error: HoldfastError) -> tuple[int, str]:
+def _status_and_code(error: HoldfastError) -> tuple[int, str]:
     return next((_CODES[cls] for cls in type(error).__mro__ if cls in _CODES), (500, "InternalServiceError"))

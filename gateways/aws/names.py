@@ -10,7 +10,7 @@ import re
 
 import msgspec
 
-from holdfast.engines.kv.versions import SUFFIX_CHARS, suffix_of
+from holdfast.engines.kv.versions import SUFFIX_CHARS, arn_suffix
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
 
 _NAME = re.compile(r"[A-Za-z0-9/_+=.@-]{1,512}")
@@ -38,7 +38,7 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     def arn(self, name: str, secret_id: str) -> str:
         """Return a secret's ARN. A secret that is recreated with the same name gets a different ARN."""
-        return f"{self._arns}{name}-{suffix_of(secret_id)}"
+        return f"{self._arns}{name}-{arn_suffix(secret_id)}"
 
     def key_of(self, kms_key_id: str) -> str:
         """Return the transit key, with its mount, for a KMS key id, alias or ARN; "" for an AWS managed key."""

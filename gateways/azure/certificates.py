@@ -13,7 +13,7 @@ from holdfast.gateways.azure import issuers, policies
 from holdfast.gateways.azure.policies import Policy
 from holdfast.gateways.azure.requests import from_base64, from_bytes, to_base64
 from holdfast.gateways.azure.times import to_unix
-from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 LATEST = "latest"
@@ -205,7 +205,7 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
 async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     limit = vault.asked.page_size()
     data = {"after": vault.after() or None, "limit": limit, "deleted": deleted}
-    response = await listed(vault, f"{vault.places.certificates}/managed/certificates", data)
+    response = await list_or_empty(vault, f"{vault.places.certificates}/managed/certificates", data)
     names = response["keys"]
     items = [_item(vault, response["key_info"][name], version=False) for name in names if name in response["key_info"]]
     return vault.page(items, "" if is_last(len(names), limit) else names[-1])

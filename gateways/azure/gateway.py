@@ -27,7 +27,7 @@ _SERVED: Mapping[str, Callable[[Vault], Awaitable[AzureResponse]]] = {
     "deletedkeys": keys.serve_deleted,
     "certificates": certificates.serve,
     "deletedcertificates": certificates.serve_deleted,
-    "rng": keys.draw,
+    "rng": keys.serve_random_bytes,
     "secrets": secrets.serve,
     "deletedsecrets": secrets.serve_deleted,
 }

@@ -11,7 +11,7 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.times import to_unix
-from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 
 _OPERATIONS = {"GET": Operation.READ, "PUT": Operation.UPDATE, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
 
@@ -71,17 +71,19 @@ async def serve_issuers(vault: Vault) -> AzureResponse:
     folder = f"{vault.places.certificates}/managed/issuers"
     if not rest and method == "GET":
         limit = vault.asked.page_size()
-        response = await listed(vault, folder, {"after": vault.after() or None, "limit": limit})
+        response = await list_or_empty(vault, folder, {"after": vault.after() or None, "limit": limit})
         names = response["keys"]
         items = [{"id": _url(vault, name), "provider": response["key_info"][name]["provider"]} for name in names]
         return vault.page(items, "" if is_last(len(names), limit) else names[-1])
     if len(rest) != 1 or method not in _OPERATIONS:
         raise unsupported_path()
-    data = _given(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
-    return AzureResponse(200, _shown(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", data)))
+    data = _issuer_parameters(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
+    return AzureResponse(
+        200, _issuer_response(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", data))
+    )
 
 
-def _given(issuer: Issuer) -> dict[str, Any]:
+def _issuer_parameters(issuer: Issuer) -> dict[str, Any]:
     return {
         "role": issuer.credentials.account_id if issuer.credentials else None,
         "provider": issuer.provider,
@@ -90,7 +92,7 @@ def _given(issuer: Issuer) -> dict[str, Any]:
     }
 
 
-def _shown(vault: Vault, found: dict[str, Any]) -> dict[str, Any]:
+def _issuer_response(vault: Vault, found: dict[str, Any]) -> dict[str, Any]:
     times = {"created": to_unix(found["created_time"]), "updated": to_unix(found["updated_time"])}
     return {
         "id": _url(vault, found["name"]),

@@ -13,7 +13,7 @@ from holdfast.gateways.azure.jwk import Jwk
 from holdfast.gateways.azure.managed import ask_for_key, check_own, in_certificates, page_with_certificates
 from holdfast.gateways.azure.periods import days_of, period_of
 from holdfast.gateways.azure.requests import from_base64, to_base64
-from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 
 LATEST = "latest"
@@ -166,7 +166,7 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
             raise unsupported_path()
 
 
-async def draw(vault: Vault) -> AzureResponse:
+async def serve_random_bytes(vault: Vault) -> AzureResponse:
     """Serve `/rng`."""
     count = vault.asked.members(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
@@ -274,7 +274,7 @@ def _not_released() -> Unimplemented:
 async def _list(vault: Vault, folder: str) -> AzureResponse:
     limit, items, last = vault.asked.page_size(), list[dict[str, Any]](), ""
     if not in_certificates(vault):
-        response = await listed(
+        response = await list_or_empty(
             vault, f"{vault.places.keys}/{folder}", {"after": vault.after() or None, "limit": limit}
         )
         names = response["keys"]

@@ -11,7 +11,7 @@ from holdfast.gateways.azure.certificates import as_secret
 from holdfast.gateways.azure.managed import check_own, in_certificates, page_with_certificates, versions_of_certificate
 from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.times import from_unix, to_unix
-from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, listed, unsupported_path
+from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.gateways.common.accesses import ACCESSED
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 
@@ -176,7 +176,7 @@ async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
             "after": vault.after() or None,
             "limit": vault.asked.page_size(),
         }
-        response = await listed(vault, f"{vault.places.secrets}/metadata", data)
+        response = await list_or_empty(vault, f"{vault.places.secrets}/metadata", data)
         show = _deleted if deleted else _item
         items = [show(vault, secret["name"], secret) for secret in response.get("secrets", ()) if secret["current"]]
         last = response.get("next", "")

@@ -79,7 +79,7 @@ def is_last(found: int, limit: int) -> bool:
     return found < limit
 
 
-async def listed(vault: Vault, path: str, data: dict[str, Any]) -> dict[str, Any]:
+async def list_or_empty(vault: Vault, path: str, data: dict[str, Any]) -> dict[str, Any]:
     """List a path. Where core raises NotFound, Azure returns an empty list."""
     try:
         return await vault.ask(Operation.LIST, path, data)

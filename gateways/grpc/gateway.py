@@ -102,7 +102,7 @@ class GrpcGateway:
         """Serve a streaming call. An error before the first response is raised; a later one goes in the trailers."""
         started = False
         frames = Frames(receive, _encoding(scope)) if rpc.client_streams else None
-        message: Any = await self._message(rpc, scope, receive) if frames is None else _parsed(rpc, frames)
+        message: Any = await self._message(rpc, scope, receive) if frames is None else _parse_messages(rpc, frames)
 
         async def put(reply: Message) -> None:
             nonlocal started
@@ -165,7 +165,7 @@ def _parse(rpc: Rpc, data: bytes) -> Message:
         ) from None
 
 
-async def _parsed(rpc: Rpc, frames: Frames) -> AsyncIterator[Message]:
+async def _parse_messages(rpc: Rpc, frames: Frames) -> AsyncIterator[Message]:
     messages = aiter(frames)
     while (data := await with_stall_timeout(anext(messages, None))) is not None:
         yield _parse(rpc, data)

@@ -14,8 +14,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from holdfast.common.json_codec import dumps
 from holdfast.core.request import Operation, Request, StoredJson
 from holdfast.core.watch import WATCHED_MAX, Changed, Established, Heartbeat, Message
-from holdfast.engines.kv.changes import ChangeKind, SecretChange
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.engines.kv.watch_events import ChangeKind, SecretChange
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.validation import check_folder, check_mount, check_path
 from holdfast.proto.errors import HoldfastError, InvalidArgument

@@ -43,7 +43,7 @@ def call_of(scope: Scope, call_id: str) -> Call:
 
     Raises InvalidArgument, which names the metadata key and never quotes its value.
     """
-    values = _known(scope["headers"])
+    values = _recognized_headers(scope["headers"])
     tls = scope["extensions"].get("tls")
     token, timeout = values.pop(TOKEN, ""), values.pop(TIMEOUT, None)
     call = Call(
@@ -70,7 +70,7 @@ def _with(call: Call, values: Mapping[str, str]) -> Call:
     )
 
 
-def _known(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
+def _recognized_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
     values: dict[str, str] = {}
     for key, value in headers:
         name = _NAMES.get(key)

@@ -69,7 +69,7 @@ def join(
     from holdfast.server.join.join_token import decode
 
     wanted = client.JoinSettings(node_id, config_dir, data_dir, cluster_address, api_address, bind, metrics_bind)
-    index = client.join(decode(_given(join_token)), wanted, say=lambda text: click.echo(text, err=True))
+    index = client.join(decode(_read_argument(join_token)), wanted, say=lambda text: click.echo(text, err=True))
     if style == "json":
         data = {"node_id": node_id, "index": index, "config_file": str(wanted.config_file)}
         click.echo(json.dumps({"data": data}, indent=2))
@@ -80,7 +80,7 @@ def join(
     )
 
 
-def _given(text: str) -> str:
+def _read_argument(text: str) -> str:
     if text == "-":
         return sys.stdin.readline()
     if text.startswith("@"):

@@ -128,7 +128,7 @@ class _Tokens:
         view.put(f"{TOKENS}/{name}", encode(record))
         token = join_token.JoinToken(join_token.fingerprint(authority), addresses, secret)
         return Response(
-            data={"join_token": join_token.encode(token), "addresses": list(addresses), **_shown(name, record)}
+            data={"join_token": join_token.encode(token), "addresses": list(addresses), **_token_response(name, record)}
         )
 
     async def _make_room(self, ctx: HandlerContext, view: StorageView) -> None:
@@ -148,7 +148,7 @@ class _Tokens:
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = ctx.fields["id"]
-        return Response(data=_shown(name, await _token(view, name)))
+        return Response(data=_token_response(name, await _token(view, name)))
 
     async def _revoke(self, ctx: HandlerContext, view: StorageView) -> Response:
         await _token(view, ctx.fields["id"])
@@ -326,7 +326,7 @@ async def _token(view: StorageView, name: str) -> StoredToken:
     return decode(stored, StoredToken)
 
 
-def _shown(name: str, record: StoredToken) -> dict[str, Any]:
+def _token_response(name: str, record: StoredToken) -> dict[str, Any]:
     return {
         "id": name,
         "created_time": rfc3339(record.created),

@@ -23,8 +23,8 @@ from holdfast.storage.redacted import Redacted
 
 PATH = "sys/replication/dr/primary/activate"
 
-ANSWER_S = 20.0
-ANSWER_BYTES_MAX = 1024 * 1024
+RESPONSE_TIMEOUT_S = 20.0
+RESPONSE_BYTES_MAX = 1024 * 1024
 
 
 class ActivationRequest(Redacted, frozen=True):
@@ -77,19 +77,19 @@ def activate(token: SecondaryToken, asked: ActivationRequest, *, say: Callable[[
     problems: list[str] = []
     for address in token.addresses:
         try:
-            return _ask(address, context, asked)
+            return _send_request(address, context, asked)
         except Unavailable as error:
             problems.append(f"{address}: {error.message}")
             say(problems[-1])
     raise Unavailable(f"no node of the primary could be reached ({'; '.join(problems)})")
 
 
-def _ask(address: str, context: ssl.SSLContext, asked: ActivationRequest) -> ActivationResponse:
+def _send_request(address: str, context: ssl.SSLContext, asked: ActivationRequest) -> ActivationResponse:
     try:
         response = http.request(
             "POST",
             f"https://{address}/v1/{PATH}",
-            limits=http.Limits(ANSWER_S, ANSWER_BYTES_MAX),
+            limits=http.Limits(RESPONSE_TIMEOUT_S, RESPONSE_BYTES_MAX),
             body=json.dumps({"request": pack(asked)}).encode(),
             headers={"Content-Type": "application/json"},
             tls=context,
@@ -105,10 +105,10 @@ def _ask(address: str, context: ssl.SSLContext, asked: ActivationRequest) -> Act
         message = "; ".join(body["errors"])
     except (ValueError, KeyError, TypeError, *MALFORMED):
         raise Unavailable(f"the response is not an activation response (HTTP status {status})") from None
-    raise _refusal(status, message)
+    raise _error_for_status(status, message)
 
 
-def _refusal(status: int, message: str) -> HoldfastError:
+def _error_for_status(status: int, message: str) -> HoldfastError:
     if status == 403:
         return PermissionDenied(f"the primary rejected the activation: {message}")
     return (

@@ -9,10 +9,10 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.watch_positions import WatchPositions
 from holdfast.core.core import Core
 from holdfast.core.watch import Watches
-from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 
 
-def connect_core(replication: Replication, proposing: MeasuredConsensus, core: Core) -> None:
+def connect_core(replication: Replication, proposing: InstrumentedConsensus, core: Core) -> None:
     """Route writes according to the cluster's role. Call it again whenever the role changes."""
     standings, shared_writes = replication.standings, replication.shared_writes
     serving_secondary = standings.secondary and not standings.closed

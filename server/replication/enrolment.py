@@ -13,10 +13,10 @@ import structlog
 from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Mode, ReplicationState, Secondary
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.source import check_secondary_level
-from holdfast.cluster.replication.takeover import taken_over
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import PendingKey, wrap
 from holdfast.cluster.seal.records import KEYRING_KEY
@@ -66,7 +66,7 @@ class Enrolment:
 
         public_key: the result of `public_key` on the only cluster that may use the token; empty for any cluster.
         """
-        key = _decoded(public_key) if public_key.strip() else b""
+        key = _decode_public_key(public_key) if public_key.strip() else b""
         secret = await self._replication.transitions.invite(name, ttl_s=ttl_s, mode=mode, public_key=key)
         site = self._replication.site()
         addresses = tuple(peer.member.api_address for peer in self._raft.status().peers)
@@ -145,7 +145,7 @@ class Enrolment:
 
         response = await asyncio.to_thread(activation.activate, token, request, say=say)
         shared_key = pending.open(response.root_key, giver=token.cluster_id)
-        keys = await taken_over(
+        keys = await key_adoption_batch(
             self._raft,
             self._seal,
             keyring=response.keyring,
@@ -162,7 +162,7 @@ class Enrolment:
         return standing
 
 
-def _decoded(public_key: str) -> bytes:
+def _decode_public_key(public_key: str) -> bytes:
     try:
         key = base64.b64decode("".join(public_key.split()), validate=True)
     except (binascii.Error, ValueError):

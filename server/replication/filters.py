@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
-from holdfast.cluster.replication.records import STANDING_KEY, Filter, ReplicationState, encode
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, ReplicationState, encode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME
@@ -110,7 +110,7 @@ class PathFilters:
             for precondition in batch.preconditions
         ):
             # Based on an outdated table. It is still proposed, because a retry must get its recorded response.
-            return replace(batch, preconditions=(*batch.preconditions, Precondition(STANDING_KEY, 0))), filters
+            return replace(batch, preconditions=(*batch.preconditions, Precondition(REPLICATION_STATE_KEY, 0))), filters
         try:
             after = await load_layout(Transaction(_Overlay(self._consensus, batch), self._barrier()))
         except Corruption:  # of the batch, which is no reason to stop this node
@@ -122,7 +122,7 @@ class PathFilters:
         updated = {
             name: await self._for_feature_level(update_filter(old, after, empty=empty)) for name, old in filters.items()
         }
-        return _with_standing(batch, standing, updated, revision), updated
+        return _with_replication_state(batch, standing, updated, revision), updated
 
     def _filter_of(self, name: str) -> Filter:
         stored = self._replication.transitions.filter_of(name)
@@ -183,8 +183,10 @@ def _check_unchanged(chosen: Filter, before: Layout, after: Layout) -> None:
         )
 
 
-def _with_standing(batch: Batch, standing: ReplicationState, filters: Mapping[str, Filter], revision: int) -> Batch:
+def _with_replication_state(
+    batch: Batch, standing: ReplicationState, filters: Mapping[str, Filter], revision: int
+) -> Batch:
     updated = standing.with_filters(filters)
-    puts = () if updated == standing else (Put(STANDING_KEY, encode(updated)),)
-    unchanged = Precondition(STANDING_KEY, revision)
+    puts = () if updated == standing else (Put(REPLICATION_STATE_KEY, encode(updated)),)
+    unchanged = Precondition(REPLICATION_STATE_KEY, revision)
     return replace(batch, puts=(*batch.puts, *puts), preconditions=(*batch.preconditions, unchanged))

@@ -29,7 +29,7 @@ VALID_MS = 30 * 60 * 1000
 """The TTL of an operation token."""
 
 
-class Stored(msgspec.Struct, frozen=True, array_like=True):
+class StoredOperationToken(msgspec.Struct, frozen=True, array_like=True):
     """A stored token. hash: its SHA-256; the token has at least 230 random bits. expires_ms: Unix milliseconds."""
 
     hash: bytes
@@ -48,14 +48,14 @@ class OperationTokens:
         """Generate a token and store its hash in the transaction."""
         chars = TOKEN_CHARS - len(PREFIX)
         token = PREFIX + base64.urlsafe_b64encode(self._runtime.random_bytes(chars)).decode()[:chars]
-        txn.put(PATH, msgspec.msgpack.encode(Stored(_hash(token), self._runtime.now_ms() + VALID_MS)))
+        txn.put(PATH, msgspec.msgpack.encode(StoredOperationToken(_hash(token), self._runtime.now_ms() + VALID_MS)))
         return token
 
     async def check(self, token: str) -> None:
         """Raise PermissionDenied if the token is invalid or expired."""
         record = await Transaction(self._consensus, self._barrier()).get(PATH)
         try:
-            stored = None if record is None else msgspec.msgpack.decode(record, type=Stored)
+            stored = None if record is None else msgspec.msgpack.decode(record, type=StoredOperationToken)
         except MALFORMED:
             stored = None
         if (

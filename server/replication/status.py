@@ -63,7 +63,7 @@ def _readiness(readiness: Readiness) -> dict[str, Any]:
 def _primary(
     replication: Replication, standing: ReplicationState, mode: Mode, consensus: ConsensusStatus, runtime: Runtime
 ) -> dict[str, Any]:
-    secondaries = [_shown(replication, entry, consensus, runtime) for entry in standing.secondaries]
+    secondaries = [_secondary_status(replication, entry, consensus, runtime) for entry in standing.secondaries]
     return {
         "state": "running",
         "last_index": consensus.applied_index,
@@ -86,7 +86,7 @@ def _is_fenced(replication: Replication) -> bool:
     return False
 
 
-def _shown(
+def _secondary_status(
     replication: Replication, secondary: Secondary, consensus: ConsensusStatus, runtime: Runtime
 ) -> dict[str, Any]:
     heard = replication.source.heard.get(secondary.id)

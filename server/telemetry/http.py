@@ -35,7 +35,7 @@ _OVERRIDES = {
 }
 
 
-class _Answer(msgspec.Struct, frozen=True):
+class _HttpResponse(msgspec.Struct, frozen=True):
     status: int
     body: bytes
     content_type: str = "text/plain; charset=utf-8"
@@ -102,33 +102,33 @@ class MetricsServer:
             with contextlib.suppress(OSError, asyncio.CancelledError):
                 await writer.wait_closed()
 
-    async def _answer(self, reader: asyncio.StreamReader) -> _Answer:
+    async def _answer(self, reader: asyncio.StreamReader) -> _HttpResponse:
         if self._connections > HTTP_CONNECTIONS_MAX:
-            return _Answer(HTTPStatus.SERVICE_UNAVAILABLE, b"too many connections; try again\n")
+            return _HttpResponse(HTTPStatus.SERVICE_UNAVAILABLE, b"too many connections; try again\n")
         try:
             head = await reader.readuntil(b"\r\n\r\n")
         except asyncio.LimitOverrunError:
-            return _Answer(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, b"request head too large\n")
+            return _HttpResponse(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, b"request head too large\n")
         words = head.split(b"\r\n", 1)[0].decode("latin-1").split(" ")
         if len(words) != 3 or not words[2].startswith("HTTP/1."):
-            return _Answer(HTTPStatus.BAD_REQUEST, b"not an HTTP/1.1 request\n")
+            return _HttpResponse(HTTPStatus.BAD_REQUEST, b"not an HTTP/1.1 request\n")
         method, target, _ = words
         if method not in ("GET", "HEAD"):
-            return _Answer(HTTPStatus.METHOD_NOT_ALLOWED, b"only GET\n")
+            return _HttpResponse(HTTPStatus.METHOD_NOT_ALLOWED, b"only GET\n")
         return self._route(target)
 
-    def _route(self, target: str) -> _Answer:
+    def _route(self, target: str) -> _HttpResponse:
         try:
             url = urlsplit(target)
         except ValueError:  # for example, an incomplete IPv6 address
-            return _Answer(HTTPStatus.BAD_REQUEST, b"not a request target\n")
+            return _HttpResponse(HTTPStatus.BAD_REQUEST, b"not a request target\n")
         if url.path == "/metrics":
-            return _Answer(HTTPStatus.OK, self._metrics.exposition(), CONTENT_TYPE)
+            return _HttpResponse(HTTPStatus.OK, self._metrics.exposition(), CONTENT_TYPE)
         if url.path == "/healthz":
             return self._healthz(dict(parse_qsl(url.query)))
-        return _Answer(HTTPStatus.NOT_FOUND, b"see /metrics and /healthz\n")
+        return _HttpResponse(HTTPStatus.NOT_FOUND, b"see /metrics and /healthz\n")
 
-    def _healthz(self, query: Mapping[str, str]) -> _Answer:
+    def _healthz(self, query: Mapping[str, str]) -> _HttpResponse:
         """Vault's health codes, each overridable by a query parameter, as in /healthz?standbycode=200."""
         report = self._health()
         status = HEALTH_STATUS[report.state]
@@ -137,13 +137,13 @@ class MetricsServer:
             if not code:
                 continue
             if not _STATUS.fullmatch(code):
-                return _Answer(HTTPStatus.BAD_REQUEST, f"{name} must be a status from 200 to 599\n".encode())
+                return _HttpResponse(HTTPStatus.BAD_REQUEST, f"{name} must be a status from 200 to 599\n".encode())
             if report.state == state:
                 status = int(code)
-        return _Answer(status, msgspec.json.encode(report) + b"\n", _JSON)
+        return _HttpResponse(status, msgspec.json.encode(report) + b"\n", _JSON)
 
 
-def _encode(answer: _Answer) -> bytes:
+def _encode(answer: _HttpResponse) -> bytes:
     reason = HTTPStatus(answer.status).phrase if answer.status in HTTPStatus._value2member_map_ else "Status"
     head = (
         f"HTTP/1.1 {int(answer.status)} {reason}\r\nContent-Type: {answer.content_type}\r\n"

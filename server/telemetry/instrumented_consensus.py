@@ -19,7 +19,7 @@ from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.batch import Batch, Record
 
 
-class MeasuredConsensus(Consensus):
+class InstrumentedConsensus(Consensus):
     """Delegates to `inner`, counts proposals by outcome, and times proposals and read barriers."""
 
     def __init__(self, inner: Consensus, metrics: Metrics, runtime: Runtime) -> None:

@@ -23,7 +23,7 @@ from holdfast.core.policy import passwords, rules
 from holdfast.engines.gcp import bindings
 from holdfast.engines.kv import resource_policy
 from holdfast.engines.ldap import ldif
-from holdfast.engines.pki import forms as pki_forms
+from holdfast.engines.pki import encoding as pki_forms
 from holdfast.gateways import login_page
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.aws import signature
@@ -86,8 +86,8 @@ def _read_signature(data: bytes) -> None:
 
 
 def _fill_ldif(text: str) -> None:
-    for step in ldif.filled(ldif.parse(text, "ldif"), _FACTS, "ldif"):
-        ldif.same_dn(step.dn)
+    for step in ldif.render(ldif.parse(text, "ldif"), _FACTS, "ldif"):
+        ldif.normalize_dn(step.dn)
 
 
 def _read_grpc_frames(data: bytes) -> None:
@@ -200,7 +200,7 @@ TARGETS = (
     ),
     Target(
         "resource-policy",
-        _text(resource_policy.statements_of),
+        _text(resource_policy.parse_statements),
         _INVALID,
         (
             (

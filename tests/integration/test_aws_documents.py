@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, rsa
 from support.client_certificates import certificate_of
 from support.instance_documents import message, text_of
 
-from holdfast.auth.aws.documents import verified
+from holdfast.auth.aws.documents import verify_document
 from holdfast.auth.common.rejections import LoginRejected
 
 NEWER = rsa.generate_private_key(65537, 2048)
@@ -36,16 +36,16 @@ def shown(signed: bytes) -> dict[str, str]:
 )
 def test_a_signed_message_is_read(key: rsa.RSAPrivateKey | None, how: tuple[str, ...]) -> None:
     signed = message(key or older(), text_of("i-1"), *how)
-    assert verified(shown(signed), pems()).instance_id == "i-1"
+    assert verify_document(shown(signed), pems()).instance_id == "i-1"
     with pytest.raises(LoginRejected, match="verifies the identity document"):
-        verified(shown(signed), [certificate_of(rsa.generate_private_key(65537, 2048))])
+        verify_document(shown(signed), [certificate_of(rsa.generate_private_key(65537, 2048))])
     with pytest.raises(LoginRejected):
-        verified(shown(signed.replace(b"i-1", b"i-2")), pems())
+        verify_document(shown(signed.replace(b"i-1", b"i-2")), pems())
     for end in range(7, len(signed), 7):
         with pytest.raises(LoginRejected):
-            verified(shown(signed[:end]), pems())
+            verify_document(shown(signed[:end]), pems())
 
 
 def test_sha1_counts_for_the_older_keys_only() -> None:
     with pytest.raises(LoginRejected, match="verifies the identity document"):
-        verified(shown(message(NEWER, text_of("i-1"), "-md", "sha1")), pems())
+        verify_document(shown(message(NEWER, text_of("i-1"), "-md", "sha1")), pems())

@@ -12,7 +12,8 @@ from support.moto_server import REGION, MotoServer, moto_server
 from support.mounted_rig import MountedRig
 
 from holdfast.core.plugin.acting import LATE_S
-from holdfast.engines.aws import AwsEngine, cloud
+from holdfast.engines.aws import AwsEngine
+from holdfast.engines.aws import client as cloud
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 pytestmark = pytest.mark.slow  # `make test` has its lines, in test_accounts_as_typed.py
@@ -90,13 +91,13 @@ async def test_the_boundary_of_a_user_is_sent_with_its_making(
 ) -> None:
     """Moto's server takes none to heart."""
     sent = []
-    ask = cloud._ask
+    ask = cloud._call
 
     def heard(client: Any, operation: str, **arguments: Any) -> Any:
         sent.append((operation, arguments.get("PermissionsBoundary")))
         return ask(client, operation, **arguments)
 
-    monkeypatch.setattr(cloud, "_ask", heard)
+    monkeypatch.setattr(cloud, "_call", heard)
     rig = await started(root, web=FULL)
     await rig.ask("read", "aws/creds/web")
     assert ("create_user", FULL["permissions_boundary_arn"]) in sent

@@ -11,7 +11,7 @@ from support.chaos_world import loopback_world
 from support.running import eventually
 
 import holdfast
-from holdfast.chaos.bugs import give_bug as broken
+from holdfast.chaos.bugs import inject_bug as broken
 from holdfast.chaos.checkers.contract import Evidence
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.history import MONITOR

@@ -41,10 +41,10 @@ except OSError as problem:
 LINKS = """
 import subprocess, sys, time
 from pathlib import Path
-from holdfast.chaos.hosts.selection import make
-from holdfast.chaos.hosts.contract import CLIENTS, Link, LinkState, Quality
+from holdfast.chaos.hosts.selection import create_host
+from holdfast.chaos.hosts.contract import CLIENTS, Link, LinkState, LinkImpairment
 name, folder, echo, dial = sys.argv[1:]
-host = make(name, Path(folder), seed=1, names=False)
+host = create_host(name, Path(folder), seed=1, names=False)
 host.open(["a", "b", "c"])
 for node in "abc":
     subprocess.Popen([*host.command(node), sys.executable, "-c", echo])
@@ -64,12 +64,13 @@ host.apply(LinkState(frozenset({Link(CLIENTS, "b")})))
 assert not reaches(CLIENTS, "b")
 assert open_to("a", "b") and open_to(CLIENTS, "a")
 if name == "vswitch":
-    host.apply(LinkState(quality={Link("a", "b"): Quality(loss=1)}))
+    host.apply(LinkState(quality={Link("a", "b"): LinkImpairment(loss=1)}))
     assert not reaches("a", "b")
     assert open_to("c", "b")
-    host.apply(LinkState(quality={Link("a", "b"): Quality(delay_ms=1500)}))
+    host.apply(LinkState(quality={Link("a", "b"): LinkImpairment(delay_ms=1500)}))
     assert not reaches("a", "b"), "the delay is more than the dialler waits"
-    host.apply(LinkState(quality={Link("a", "b"): Quality(delay_ms=20, jitter_ms=20, reorder=0.3, duplicate=0.3)}))
+    poor = LinkImpairment(delay_ms=20, jitter_ms=20, reorder=0.3, duplicate=0.3)
+    host.apply(LinkState(quality={Link("a", "b"): poor}))
     assert open_to("a", "b")
 host.apply(LinkState())
 assert all(open_to(x, y) for x in "abc" for y in "abc" if x != y)
@@ -84,7 +85,7 @@ print("as it should be")
 @NETWORK
 @pytest.mark.parametrize("name", ["netns", "vswitch", "proxy"])
 def test_every_host_can_be_had_here(name: str) -> None:
-    assert selection.impossible(name) == ""
+    assert selection.host_unavailable_reason(name) == ""
 
 
 @NETWORK

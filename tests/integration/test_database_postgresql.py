@@ -68,11 +68,11 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) ->
         ({"password": "wrong-s3cr3t"}, "rejected the username or password"),
         ({"connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/postgres"}, "cannot be reached"),
         ({"connection_url": "postgresql://{{username}}:{{password}}@/postgres"}, "names no host"),
-        ({"connection_url": "postgresql://{{username}}:{{password}}@x/db?service=other"}, "cannot have service"),
+        ({"connection_url": "postgresql://{{username}}:{{password}}@x/db?service=other"}, "must not contain service"),
         ({"connection_url": "nonsense:s3cr3t"}, "not a valid PostgreSQL URL"),
         ({"plugin_name": "oracle"}, "one of mysql"),
         ({"username_template": "app"}, "no random part"),
-        ({"username_template": "{{ nonesuch }}"}, "there are base64"),
+        ({"username_template": "{{ nonesuch }}"}, 'function "nonesuch" is not supported'),
     ],
 )
 async def test_a_wrong_connection_is_refused_with_its_reason_and_nothing_changes(

@@ -12,8 +12,9 @@ from support.interrupted import nothing_is_left
 from support.mounted_rig import MountedRig
 
 from holdfast.core.plugin.acting import LATE_S
-from holdfast.engines.gcp import GcpEngine, google
-from holdfast.engines.gcp.records import KNOWN_S
+from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.gcp import client as google
+from holdfast.engines.gcp.records import PROPAGATION_S
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 APP = "app@shop.iam.gserviceaccount.com"
@@ -94,7 +95,7 @@ async def test_the_engines_own_key_is_changed_when_google_knows_the_other(cloud:
     assert cloud.who((await rig.ask("read", "gcp/static-account/app/token"))["token"]) == APP
     await rig.ask("update", "gcp/config/rotate-root")
     assert len(cloud.accounts[ENGINE]) == 2
-    rig.advance(2 * KNOWN_S + 10)
+    rig.advance(2 * PROPAGATION_S + 10)
     await rig.work()
     assert len(cloud.accounts[ENGINE]) == 1
     assert "first" not in cloud.accounts[ENGINE]

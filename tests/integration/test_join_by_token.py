@@ -115,7 +115,7 @@ def test_a_certificate_in_a_members_name_or_for_its_host_is_never_issued(signing
     refused = machine.join(token)
     assert (refused.code, "cluster_address is already used by a member" in refused.err) == (1, True)
     bound = Machine(signing, "node-9", tmp_path).join(create(signing, "-node-id=node-8"))
-    assert (bound.code, "is for node node-8 alone" in bound.err) == (1, True)
+    assert (bound.code, "is only valid for node node-8" in bound.err) == (1, True)
     elsewhere = Machine(signing, "node-9", tmp_path).join(create(signing, "-host=10.9.9.9"))
     assert (elsewhere.code, "does not allow a certificate for 127.0.0.1" in elsewhere.err) == (1, True)
 
@@ -136,7 +136,7 @@ def test_an_expired_a_revoked_and_a_mangled_token_are_refused_by_name(signing: R
     for mangled in (token[:-5], mistyped, "hfj1.", token.replace("hfj1.", "hfj1.!")):
         refused = machine.join(mangled)
         assert (refused.code, "damaged" in refused.err) == (1, True), mangled
-    assert "no join token" in machine.join("s.abcdef").err
+    assert "not a valid join token" in machine.join("s.abcdef").err
     assert not list(machine.node.directory.glob("*"))
 
 

@@ -211,7 +211,7 @@ async def test_kerberos_principals_of_one_entry_are_one_entity(rig: Rig, monkeyp
     await rig.node.ask("update", "auth/kerberos/config/ldap", rig.config)
     realm = (await rig.node.ask("read", "auth/kerberos/config"))["service_account"].rpartition("@")[2]
     tickets = iter([TicketVerification(f"{name}@{realm}", name) for name in ("lovelace", "ada")])
-    monkeypatch.setattr(kerberos, "judged", lambda *_: next(tickets))
+    monkeypatch.setattr(kerberos, "verify_ticket", lambda *_: next(tickets))
     first, second = [
         await rig.node.auth("auth/kerberos/login", {"authorization": "Negotiate eA=="}, token="") for _ in range(2)
     ]

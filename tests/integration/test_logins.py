@@ -39,7 +39,7 @@ def test_what_vaults_users_type_works(running: Running, tmp_path: Path) -> None:
     assert token.startswith("hfs.")
     written = holdfast.json("write", "auth/userpass/login/admin", f"password={PASSWORD}")
     assert written["auth"]["token_policies"] == ["default", "web"]
-    assert "wrong" in holdfast("login", "-method=userpass", "username=admin", "password=nope", code=2)
+    assert "invalid username" in holdfast("login", "-method=userpass", "username=admin", "password=nope", code=2)
     holdfast("auth", "tune", "-description=people", "userpass")
     assert holdfast.json("auth", "list")["userpass/"]["description"] == "people"
     holdfast("auth", "move", "userpass", "people")

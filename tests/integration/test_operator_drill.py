@@ -14,7 +14,7 @@ import pytest
 from support.fake_server import TOKEN, FakeNode
 
 from holdfast.chaos.clock import Clock
-from holdfast.chaos.drills.contract import Shape
+from holdfast.chaos.drills.contract import DrillSettings
 from holdfast.chaos.drills.drill import Drill
 from holdfast.chaos.drills.folder import Folder
 from holdfast.chaos.drills.incidents import INCIDENTS
@@ -94,5 +94,5 @@ def test_a_drill_waits_for_an_election_that_is_under_way_when_it_begins(tmp_path
     nothing: Any = None
     world = World(cluster, nothing, nothing, nothing, Clock(), 0, tmp_path)
     incident = replace(INCIDENTS["node"], inject=lambda _world, _shape: {})
-    Drill(incident, Shape(), Folder(tmp_path), lambda _: None, None)._break(world, cluster, watch)
+    Drill(incident, DrillSettings(), Folder(tmp_path), lambda _: None, None)._break(world, cluster, watch)
     assert not list(answers)

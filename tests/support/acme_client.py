@@ -14,7 +14,8 @@ from jwt.algorithms import ECAlgorithm
 from support.core_node import CoreNode
 
 from holdfast.core.request import RawBody
-from holdfast.engines.pki import certificates, keys
+from holdfast.engines.pki import keys
+from holdfast.engines.pki import x509_builder as certificates
 
 BASE = "https://ca.example.com/v1/pki"
 
@@ -109,9 +110,9 @@ class AcmeClient:
         return found
 
     async def finalize(self, order: Any, *names: str, common_name: str = "") -> Any:
-        authority = certificates.Authority(private=keys.new_key("ec", 256))
+        authority = certificates.SigningCa(private=keys.new_key("ec", 256))
         subject = certificates.Subject(common_name=common_name)
-        request = certificates.request(subject, certificates.Names(dns=names), authority, constraints=False)
+        request = certificates.build_csr(subject, certificates.SubjectAltNames(dns=names), authority, constraints=False)
         self.certificate_key = authority.private
         return await self.ask(order["finalize"], {"csr": b64(request)})
 

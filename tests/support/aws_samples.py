@@ -8,36 +8,36 @@ from typing import Any
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.aws import AwsEngine
-from holdfast.engines.aws.cloud import Cloud, Key, Token
-from holdfast.engines.aws.records import Role, Root
+from holdfast.engines.aws.client import AccessKey, AwsClient, StsRequest
+from holdfast.engines.aws.records import Role, RootConfig
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 
-def _key(*seeds: str) -> Key:
+def _key(*seeds: str) -> AccessKey:
     digest = hashlib.sha256(" ".join(seeds).encode()).hexdigest()
-    return Key(f"AKIA{digest[:16].upper()}", digest[16:56])
+    return AccessKey(f"AKIA{digest[:16].upper()}", digest[16:56])
 
 
-class FakeAws(Cloud):
+class FakeAws(AwsClient):
     """users: the ids of their keys, by name."""
 
     def __init__(self) -> None:
         self.users: dict[str, set[str]] = {"app": set()}
 
-    def make_user(self, root: Root, role: Role, name: str, policy: str, until: Deadline) -> Key:
+    def make_user(self, root: RootConfig, role: Role, name: str, policy: str, until: Deadline) -> AccessKey:
         key = _key(name)
         self.users[name] = {key.key_id}
         return key
 
-    def remove_user(self, root: Root, name: str, until: Deadline) -> None:
+    def remove_user(self, root: RootConfig, name: str, until: Deadline) -> None:
         self.users.pop(name, None)
 
-    def token(self, root: Root, role: Role, asked: Token, until: Deadline) -> Mapping[str, Any]:
+    def token(self, root: RootConfig, role: Role, asked: StsRequest, until: Deadline) -> Mapping[str, Any]:
         key = _key(asked.session)
         keys = {"AccessKeyId": key.key_id, "SecretAccessKey": key.secret, "SessionToken": "token"}
         return {"Credentials": keys, "AssumedRoleUser": {"Arn": asked.role_arn}}
 
-    def change_key(self, root: Root, name: str, current: str, until: Deadline) -> Key:
+    def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         if name and name not in self.users:
             raise NothingDone(FailedPrecondition("there is no such user"))
         key = _key(name, current)
@@ -46,12 +46,12 @@ class FakeAws(Cloud):
         return key
 
     def forget_keys(
-        self, root: Root, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
+        self, root: RootConfig, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
     ) -> None:
         if name:
             self.users[name] &= set(known)
 
-    def remove_key(self, root: Root, name: str, key_id: str, until: Deadline) -> None:
+    def remove_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> None:
         if name:
             self.users[name].discard(key_id)
 

@@ -14,7 +14,7 @@ from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import Engine
 from holdfast.core.watch import Watches
-from holdfast.engines.kv.changes import WatchedSecrets
+from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
 from holdfast.storage.transaction import Transaction
 

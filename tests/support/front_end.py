@@ -25,8 +25,8 @@ from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.watch import Watches
-from holdfast.engines.kv.changes import WatchedSecrets
 from holdfast.engines.kv.engine import KvEngine
+from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.common.health import HealthReport, state_of
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.grpc.frames import Encoded

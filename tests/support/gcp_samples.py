@@ -13,14 +13,14 @@ from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.gcp.bindings import Bindings
-from holdfast.engines.gcp.google import Asker, Google
+from holdfast.engines.gcp.client import ApiContext, GoogleClient
 from holdfast.engines.gcp.keys import Credentials, fingerprint, new_key
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 ENGINE = "engine@shop.iam.gserviceaccount.com"
 
 
-class FakeGoogle(Google):
+class FakeGoogle(GoogleClient):
     """accounts: the fingerprints of their keys, by email."""
 
     def __init__(self) -> None:
@@ -32,27 +32,27 @@ class FakeGoogle(Google):
         return {"access_token": f"of {credentials.client_email}", "expires_in": 3600}
 
     def impersonated(
-        self, asker: Asker, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
+        self, asker: ApiContext, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
     ) -> Mapping[str, Any]:
         return {"accessToken": f"of {email}"}
 
-    def make_account(self, asker: Asker, project: str, account_id: str, shown: str, until: Deadline) -> None:
+    def make_account(self, asker: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
         self.accounts[f"{account_id}@{project}.iam.gserviceaccount.com"] = set()
 
-    def remove_account(self, asker: Asker, email: str, until: Deadline) -> None:
+    def remove_account(self, asker: ApiContext, email: str, until: Deadline) -> None:
         self.accounts.pop(email, None)
 
-    def bind(self, asker: Asker, email: str, roles: Bindings, until: Deadline, *, given: bool = True) -> None:
+    def bind(self, asker: ApiContext, email: str, roles: Bindings, until: Deadline, *, given: bool = True) -> None:
         """Anybody may do anything."""
 
-    def add_key(self, asker: Asker, email: str, certificate: x509.Certificate, until: Deadline) -> str:
+    def add_key(self, asker: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         if email not in self.accounts:
             raise NothingDone(FailedPrecondition("there is no such account"))
         public = certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
         self.accounts[email].add(fingerprint(public))
         return fingerprint(public)[:40]
 
-    def remove_key(self, asker: Asker, email: str, public: str, until: Deadline) -> None:
+    def remove_key(self, asker: ApiContext, email: str, public: str, until: Deadline) -> None:
         self.accounts.get(email, set()).discard(public)
 
 

@@ -15,8 +15,8 @@ from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.heirs import check_heirs_are_current
+from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Mode
-from holdfast.cluster.replication.takeover import taken_over
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_manager import KeyManager
 from holdfast.cluster.seal.key_policy import KeyPolicy
@@ -105,7 +105,7 @@ class KeyedCluster(ReplicatingCluster):
         await giving.transitions.enable_primary(mode)
         secret = await giving.transitions.invite(self.name, ttl_s=60, mode=mode)
         admitted = await giving.transitions.admit(secret, b"", taking.site(), mode)
-        keys = await taken_over(
+        keys = await key_adoption_batch(
             self.raft,
             self.seal,
             keyring=primary.shared_keyring,

@@ -3,11 +3,11 @@
 from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.kubernetes import KubernetesEngine
-from holdfast.engines.kubernetes.cluster import Account, Cluster, Config
+from holdfast.engines.kubernetes.client import Account, Config, KubernetesClient
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 
-class FakeCluster(Cluster):
+class FakeCluster(KubernetesClient):
     def __init__(self) -> None:
         self.accounts: set[str] = set()
 

@@ -8,7 +8,7 @@ from holdfast.core.plugin import Caller
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.ldap import LdapEngine
-from holdfast.engines.ldap.directory import Directory
+from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -25,7 +25,7 @@ changetype: delete
 """
 
 
-class FakeDirectory(Directory):
+class FakeDirectory(LdapClient):
     """entries: the DNs."""
 
     def __init__(self) -> None:

@@ -6,26 +6,28 @@ from support.once import asked_by_an_operator
 
 from holdfast.core.plugin import PathSpec
 from holdfast.core.plugin.conformance import Conformance, Sample
-from holdfast.engines.pki import PkiEngine, certificates, forms, keys
+from holdfast.engines.pki import PkiEngine, keys
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import x509_builder as certificates
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 
 def request(common_name: str, *dns: str, kind: str = "ec", bits: int = 256) -> str:
     """A certificate signing request, in PEM."""
-    authority = certificates.Authority(private=keys.new_key(kind, bits))
-    subject, names = certificates.Subject(common_name=common_name), certificates.Names(dns=dns)
-    return forms.pem(certificates.request(subject, names, authority, constraints=False), "CERTIFICATE REQUEST")
+    authority = certificates.SigningCa(private=keys.new_key(kind, bits))
+    subject, names = certificates.Subject(common_name=common_name), certificates.SubjectAltNames(dns=dns)
+    return forms.pem(certificates.build_csr(subject, names, authority, constraints=False), "CERTIFICATE REQUEST")
 
 
 def authority(common_name: str) -> tuple[str, str]:
     """An authority's certificate and its key, in PEM."""
     private = keys.new_key("ec", 256)
-    plan = certificates.Plan(
+    plan = certificates.CertificateTemplate(
         public=keys.public_of(private), subject=certificates.Subject(common_name=common_name), serial=17,
         not_before=1_700_000_000, not_after=2_100_000_000, authority=True,
     )  # fmt: skip
-    made = certificates.sign(plan, certificates.Authority(private=private))
-    return forms.pem(made), keys.shown(private, pem=True, pkcs8=True).decode()
+    made = certificates.sign(plan, certificates.SigningCa(private=private))
+    return forms.pem(made), keys.export_private_key(private, pem=True, pkcs8=True).decode()
 
 
 _CERTIFICATE, _KEY = authority("Another")

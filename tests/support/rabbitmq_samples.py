@@ -3,11 +3,11 @@
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.rabbitmq import RabbitmqEngine
-from holdfast.engines.rabbitmq.broker import Broker, Connection, Role
+from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 
-class FakeBroker(Broker):
+class FakeBroker(RabbitmqClient):
     def __init__(self) -> None:
         self.users: set[str] = set()
 

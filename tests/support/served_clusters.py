@@ -11,7 +11,7 @@ from support.keyed_clusters import KeyedCluster
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.plugin import Engine
 from holdfast.server.replication.filters import PathFilters
-from holdfast.server.telemetry.instrumented_consensus import MeasuredConsensus
+from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch
@@ -23,7 +23,7 @@ class ServedCluster(CoreNode):
 
     def __init__(self, cluster: KeyedCluster, engines: Sequence[Engine] = ()) -> None:
         self.cluster, self.replication = cluster, cluster.parts["a"]
-        consensus: Any = MeasuredConsensus(cluster.raft, Metrics(version="test"), cluster.runtime("a"))
+        consensus: Any = InstrumentedConsensus(cluster.raft, Metrics(version="test"), cluster.runtime("a"))
         consensus.node_id, consensus.propose_elsewhere = "a", self._propose
         super().__init__(consensus, engines=engines, check_side_effects=self.replication.fence.check_side_effects)
         consensus.check, consensus.check_read = self.replication.check, self.replication.check_read

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519, padding
 from support.vault_transit import GOLDEN
 
-from holdfast.engines.transit.backup import read
+from holdfast.engines.transit.backup_format import decode_backup
 from holdfast.engines.transit.key_types import private_key, public_pem
 
 
@@ -51,13 +51,13 @@ def _pkcs8(key) -> bytes:
 def wrapping_key() -> tuple[bytes, str]:
     """A fixed key of 4096 bits, which takes seconds to make: as a mount keeps it, and its public half in PEM."""
     backup = json.loads(GOLDEN.read_text())["keys"]["rsa-4096"]["backup"]
-    _, key, secrets_of = read(backup, "")
+    _, key, secrets_of = decode_backup(backup, "")
     return secrets_of[1].key, public_pem(key.kind, key.versions[1].public)
 
 
 def certified(name: str) -> str:
     """A certificate of the first version of a key that Vault made, signed by itself."""
-    _, key, secrets_of = read(json.loads(GOLDEN.read_text())["keys"][name]["backup"], "")
+    _, key, secrets_of = decode_backup(json.loads(GOLDEN.read_text())["keys"][name]["backup"], "")
     signer, names = private_key(key.kind, secrets_of[1].key), x509.Name([])
     made = (
         x509.CertificateBuilder(names, names, signer.public_key())

@@ -15,9 +15,9 @@ from support.vault_transit import CONTEXT, GOLDEN, TEXT
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.conformance import Conformance, MemoryView, Sample
 from holdfast.engines.transit import TransitEngine
-from holdfast.engines.transit.key_creation import make
+from holdfast.engines.transit.encrypted_backup import back_up
+from holdfast.engines.transit.key_creation import create_key
 from holdfast.engines.transit.key_types import TYPES
-from holdfast.engines.transit.sealed import back_up
 from holdfast.engines.transit.store import save_wrapping_key
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
@@ -40,7 +40,7 @@ def _sealed_backup() -> str:
     context = HandlerContext(
         Operation.READ, "", {"name": "sealed"}, {}, datetime(2026, 1, 1, tzinfo=UTC), lambda count: b"\x07" * count
     )
-    asyncio.run(make(context, view, "sealed", TYPES["aes256-gcm96"]))
+    asyncio.run(create_key(context, view, "sealed", TYPES["aes256-gcm96"]))
     return str((asyncio.run(back_up(context, view)).data or {})["backup"])
 
 

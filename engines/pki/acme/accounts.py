@@ -12,31 +12,31 @@ from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import jws, store
-from holdfast.engines.pki.acme.directory import Answer, Asked, account_of, directory_of
+from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse, account_of, directory_of
 from holdfast.engines.pki.acme.problems import Problem, malformed
-from holdfast.engines.pki.acme.store import Account, Binding
+from holdfast.engines.pki.acme.store import Account, EabKey
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 _PAGE = 100
 _CONTACTS_MAX, _CONTACT_BYTES_MAX = 10, 256
-_SECRET_START = jws.decoded("holdfast-eab", "")
+_SECRET_START = jws.decode_base64url("holdfast-eab", "")
 """A fixed prefix, so that no EAB key starts with a dash and is mistaken for a command-line option."""
 
 
-async def make(asked: Asked) -> Answer:
+async def new_account(asked: AcmeRequest) -> AcmeResponse:
     """Create an account, or return the existing account of the signing key."""
     payload, directory = asked.message.members(), asked.directory
-    path = f"acme/keys/{jws.thumbprint(asked.key)}/{store.mark_of(directory.name)}"
+    path = f"acme/keys/{jws.thumbprint(asked.key)}/{store.directory_hash(directory.name)}"
     existing_id = await asked.view.get(path)
     if existing_id is not None:
         existing = await account_of(asked.view, existing_id.decode())
         assert existing is not None, "the index names what is there"
         if existing.status != store.VALID:
             raise Problem("unauthorized", "the account of this key was deactivated")
-        return _shown(asked, existing_id.decode(), existing)
+        return _account_response(asked, existing_id.decode(), existing)
     if payload.get("onlyReturnExisting"):
         raise Problem("accountDoesNotExist", "no account with this key exists in this directory")
-    binding = await _bound(asked, payload.get("externalAccountBinding"))
+    binding = await _verify_eab(asked, payload.get("externalAccountBinding"))
     account = Account(
         key=asked.key,
         directory=directory.name,
@@ -50,10 +50,10 @@ async def make(asked: Asked) -> Answer:
         asked.view.delete(f"acme/eab/{binding}")
     asked.view.put(path, account_id.encode())
     records.save(asked.view, f"acme/accounts/{account_id}", account)
-    return _shown(asked, account_id, account, 201)
+    return _account_response(asked, account_id, account, 201)
 
 
-def used(asked: Asked) -> None:
+def record_account_use(asked: AcmeRequest) -> None:
     """Update the account's last-used time, at most once a day."""
     if asked.known.used <= asked.now - store.DAY_S:
         account = msgspec.structs.replace(asked.known, used=asked.now)
@@ -73,12 +73,12 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
             records.save(view, f"acme/accounts/{name}", msgspec.structs.replace(account, used=now))
         elif account is not None and account.used < before:
             view.delete(f"acme/accounts/{name}")
-            view.delete(f"acme/keys/{jws.thumbprint(account.key)}/{store.mark_of(account.directory)}")
+            view.delete(f"acme/keys/{jws.thumbprint(account.key)}/{store.directory_hash(account.directory)}")
             removed += 1
     return names[-1] if len(names) >= _PAGE else "", removed
 
 
-async def change(asked: Asked) -> Answer:
+async def update_account(asked: AcmeRequest) -> AcmeResponse:
     """Read an account, update its contacts or deactivate it."""
     if asked.ctx.fields["account"] != asked.account_id:
         raise Problem("unauthorized", "the account belongs to another client")
@@ -90,10 +90,10 @@ async def change(asked: Asked) -> Answer:
         if "contact" in payload:
             account = msgspec.structs.replace(account, contact=_contacts(payload["contact"]))
         records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
-    return _shown(asked, asked.account_id, account)
+    return _account_response(asked, asked.account_id, account)
 
 
-async def change_key(asked: Asked) -> Answer:
+async def change_key(asked: AcmeRequest) -> AcmeResponse:
     """Roll over an account's key. The new key must sign the inner JWS (RFC 8555, 7.3.5)."""
     inner = jws.read(asked.message.members())
     key = jws.public_key(inner.header.get("jwk"))
@@ -103,26 +103,26 @@ async def change_key(asked: Asked) -> Answer:
         raise malformed("the inner JWS has a different url or account than the request")
     if jws.public_key(payload.get("oldKey")) != asked.key:
         raise malformed("oldKey is not the account's key")
-    directory_hash, account = store.mark_of(asked.directory.name), msgspec.structs.replace(asked.known, key=key)
+    directory_hash, account = store.directory_hash(asked.directory.name), msgspec.structs.replace(asked.known, key=key)
     path = f"acme/keys/{jws.thumbprint(key)}/{directory_hash}"
     if (other := await asked.view.get(path)) is not None:
         body = {**malformed("another account has this key").shown, "status": 409}
         location = ("Location", asked.url("account", other.decode()))
-        return Answer(body, 409, (location,), "application/problem+json")
+        return AcmeResponse(body, 409, (location,), "application/problem+json")
     asked.view.delete(f"acme/keys/{jws.thumbprint(asked.key)}/{directory_hash}")
     asked.view.put(path, asked.account_id.encode())
     records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
-    return _shown(asked, asked.account_id, account)
+    return _account_response(asked, asked.account_id, account)
 
 
-def _shown(asked: Asked, account_id: str, account: Account, status: int = 200) -> Answer:
+def _account_response(asked: AcmeRequest, account_id: str, account: Account, status: int = 200) -> AcmeResponse:
     body = {
         "status": account.status,
         "contact": list(account.contact),
         "termsOfServiceAgreed": account.agreed,
         "orders": asked.url("orders"),
     }
-    return Answer(body, status, headers=(("Location", asked.url("account", account_id)),))
+    return AcmeResponse(body, status, headers=(("Location", asked.url("account", account_id)),))
 
 
 def _contacts(given: Any) -> tuple[str, ...]:
@@ -143,7 +143,7 @@ def _contacts(given: Any) -> tuple[str, ...]:
 # --- external account binding
 
 
-async def _bound(asked: Asked, given: Any) -> str:
+async def _verify_eab(asked: AcmeRequest, given: Any) -> str:
     """Verify a new account's EAB and return the EAB key's id, or "" if there is no binding.
 
     Raise Problem if the binding is invalid, or missing although it is required.
@@ -158,7 +158,7 @@ async def _bound(asked: Asked, given: Any) -> str:
         raise malformed("externalAccountBinding must be a JWS object")
     message = jws.read(given)
     name = str(message.header.get("kid", ""))
-    binding = await records.find(asked.view, f"acme/eab/{name}", Binding) if _names_binding(name) else None
+    binding = await records.find(asked.view, f"acme/eab/{name}", EabKey) if _is_valid_eab_id(name) else None
     if binding is None or binding.directory != asked.directory.name:
         raise Problem("unauthorized", "the EAB key is unknown or was already used: create a new one")
     jws.check_mac(message, binding.secret)
@@ -168,35 +168,35 @@ async def _bound(asked: Asked, given: Any) -> str:
     return name
 
 
-def _names_binding(name: str) -> bool:
+def _is_valid_eab_id(name: str) -> bool:
     return name.isascii() and name.replace("-", "").isalnum()
 
 
-async def new_binding(ctx: HandlerContext, view: StorageView) -> Response:
+async def create_eab_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Create a single-use EAB key. Requires a token."""
     try:
         directory = await directory_of(ctx, view)
     except Problem as problem:
         raise InvalidArgument(problem.detail) from None
     name, secret = records.new_id(ctx), _SECRET_START + ctx.random_bytes(32)
-    binding = Binding(secret=secret, directory=directory.name, created=rfc3339(ctx.now))
+    binding = EabKey(secret=secret, directory=directory.name, created=rfc3339(ctx.now))
     records.save(view, f"acme/eab/{name}", binding)
-    return Response(data={"id": name, "key": jws.encoded(secret), **_described(binding)})
+    return Response(data={"id": name, "key": jws.encode_base64url(secret), **_eab_to_response(binding)})
 
 
-async def bindings(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+async def list_eab_keys(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """List the unused EAB keys."""
     key_info = {}
     async for name in scan(view, "acme/eab"):
-        binding = await records.find(view, f"acme/eab/{name}", Binding)
+        binding = await records.find(view, f"acme/eab/{name}", EabKey)
         if binding is not None:
-            key_info[name] = _described(binding)
+            key_info[name] = _eab_to_response(binding)
     if not key_info:
         raise NotFound("no unused EAB keys exist")
     return Response(data={"keys": sorted(key_info), "key_info": key_info})
 
 
-async def remove_binding(ctx: HandlerContext, view: StorageView) -> Response:
+async def delete_eab_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete an unused EAB key."""
     path = f"acme/eab/{ctx.fields['binding']}"
     existed = await view.get(path) is not None
@@ -204,7 +204,7 @@ async def remove_binding(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(warnings=() if existed else ("no EAB key with this id exists: an account may have used it",))
 
 
-def _described(binding: Binding) -> dict[str, str]:
+def _eab_to_response(binding: EabKey) -> dict[str, str]:
     return {"key_type": "hs", "acme_directory": f"{binding.directory}/directory", "created_on": binding.created}
 
 

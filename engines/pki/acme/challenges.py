@@ -18,30 +18,30 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import accounts, nonces, orders, store
-from holdfast.engines.pki.acme.directory import Answer, Asked, account_of
+from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse, account_of
 from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.engines.pki.acme.store import Authorization, Order
 from holdfast.engines.pki.acme.validation import Challenge, check
 
-LOST_S = 2 * ACT_S
+ABANDONED_AFTER_S = 2 * ACT_S
 """The number of seconds after which a challenge that is still processing is considered abandoned."""
 
 _PAUSE_S = 2.0
 """The delay between validation attempts, in case the client's response has not propagated yet."""
 
 _SPARE_S = 2.0
-_KEPT_DAYS = 3
+_RETENTION_DAYS = 3
 _PAGE = 100
 
 
-async def read(asked: Asked) -> Answer:
+async def read(asked: AcmeRequest) -> AcmeResponse:
     """Read or deactivate an authorization."""
-    name, authorization = await _own(asked)
+    name, authorization = await _load_own_authorization(asked)
     if asked.message.payload:
         if asked.message.members().get("status") != store.DEACTIVATED:
             raise malformed("the only allowed update of an authorization is deactivation")
         authorization = msgspec.structs.replace(authorization, status=store.DEACTIVATED)
-        records.save(asked.view, store.place("authz", name), authorization)
+        records.save(asked.view, store.storage_path("authz", name), authorization)
     status = authorization.status
     if status == store.PENDING and authorization.expires <= asked.now:
         status = store.INVALID
@@ -49,20 +49,20 @@ async def read(asked: Asked) -> Answer:
         "identifier": {"type": authorization.kind, "value": authorization.value},
         "status": store.PENDING if status == store.PROCESSING else status,
         "expires": _time(authorization.expires),
-        "challenges": [_shown(asked, name, authorization, kind) for kind in authorization.tokens],
+        "challenges": [_challenge_to_response(asked, name, authorization, kind) for kind in authorization.tokens],
     }
     if authorization.wildcard:
         body["wildcard"] = True
-    return Answer(body, headers=(("Retry-After", "1"),) if status == store.PROCESSING else ())
+    return AcmeResponse(body, headers=(("Retry-After", "1"),) if status == store.PROCESSING else ())
 
 
-async def respond(asked: Asked) -> Answer:
+async def respond(asked: AcmeRequest) -> AcmeResponse:
     """Start validating a challenge, or only return its status for a POST-as-GET request."""
-    name, authorization = await _own(asked)
+    name, authorization = await _load_own_authorization(asked)
     kind = asked.ctx.fields["challenge"]
     if kind not in authorization.tokens:
         raise malformed("the authorization has no challenge of this type")
-    abandoned = authorization.status == store.PROCESSING and authorization.since < asked.now - LOST_S
+    abandoned = authorization.status == store.PROCESSING and authorization.since < asked.now - ABANDONED_AFTER_S
     act = None
     if asked.message.payload and (authorization.status == store.PENDING or abandoned):
         if authorization.expires <= asked.now:
@@ -71,26 +71,26 @@ async def respond(asked: Asked) -> Answer:
         value = f"*.{authorization.value}" if authorization.wildcard else authorization.value
         orders.check_names(asked.directory.role, ((authorization.kind, value),))
         authorization = msgspec.structs.replace(authorization, status=store.PROCESSING, challenge=kind, since=asked.now)
-        records.save(asked.view, store.place("authz", name), authorization)
+        records.save(asked.view, store.storage_path("authz", name), authorization)
         asked.view.put(f"acme/checks/{name}", b"1")
-        act = _looking(name, _challenge(authorization, asked.key, asked.directory.config))
+        act = _validation_action(name, _challenge(authorization, asked.key, asked.directory.config))
     up = f'<{asked.url("authorization", name)}>;rel="up"'
-    return Answer(_shown(asked, name, authorization, kind), headers=(("Link", up),), act=act)
+    return AcmeResponse(_challenge_to_response(asked, name, authorization, kind), headers=(("Link", up),), act=act)
 
 
-def _looking(name: str, challenge: Challenge) -> Act:
+def _validation_action(name: str, challenge: Challenge) -> Act:
     results: list[Problem | None] = []
 
     async def look(context: ActContext) -> None:
-        results.append(await _looked(challenge, context.until.remaining_s() - _SPARE_S))
+        results.append(await _validate_with_retries(challenge, context.until.remaining_s() - _SPARE_S))
 
     async def record(view: StorageView) -> None:
-        await _noted(view, name, results[0])
+        await _record_result(view, name, results[0])
 
     return Act(do=look, record=record)
 
 
-async def _looked(challenge: Challenge, within_s: float) -> Problem | None:
+async def _validate_with_retries(challenge: Challenge, within_s: float) -> Problem | None:
     """Retry validation until it succeeds or times out. Return None on success, or else the last problem."""
     problem: Problem | None = Problem("connection", "the validation of the host timed out")
     try:
@@ -106,9 +106,9 @@ async def _looked(challenge: Challenge, within_s: float) -> Problem | None:
         return problem
 
 
-async def _noted(view: StorageView, name: str, problem: Problem | None) -> None:
+async def _record_result(view: StorageView, name: str, problem: Problem | None) -> None:
     view.delete(f"acme/checks/{name}")
-    path = store.place("authz", name)
+    path = store.storage_path("authz", name)
     authorization = await records.find(view, path, Authorization)
     if authorization is None or authorization.status != store.PROCESSING:
         return
@@ -128,7 +128,7 @@ def _challenge(authorization: Authorization, key: str, config: store.Config) -> 
     )
 
 
-async def _own(asked: Asked) -> tuple[str, Authorization]:
+async def _load_own_authorization(asked: AcmeRequest) -> tuple[str, Authorization]:
     name = asked.ctx.fields["authorization"]
     authorization = await store.load(asked.view, "authz", name, Authorization)
     if authorization.account != asked.account_id:
@@ -136,7 +136,7 @@ async def _own(asked: Asked) -> tuple[str, Authorization]:
     return name, authorization
 
 
-def _shown(asked: Asked, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
+def _challenge_to_response(asked: AcmeRequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
     tried = authorization.challenge == kind
     body: dict[str, Any] = {
         "type": kind,
@@ -155,33 +155,33 @@ def _time(unix_s: int) -> str:
     return rfc3339(datetime.fromtimestamp(unix_s, UTC))
 
 
-async def piece(context: PeriodicContext, view: StorageView) -> bool:
+async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
     """Validate one abandoned challenge, or delete a page of expired records. Return whether work may remain."""
     now_s = context.now.timestamp()
     for name in await view.list("acme/checks", limit=_PAGE):
-        authorization = await records.find(view, store.place("authz", name), Authorization)
+        authorization = await records.find(view, store.storage_path("authz", name), Authorization)
         if authorization is None or authorization.status != store.PROCESSING:
             view.delete(f"acme/checks/{name}")
             return True
-        if authorization.since < now_s - LOST_S:
+        if authorization.since < now_s - ABANDONED_AFTER_S:
             account = await account_of(view, authorization.account)
             assert account is not None, "an account stays for longer than its authorizations"
             challenge = _challenge(authorization, account.key, await store.config(view))
-            await _noted(view, name, await _looked(challenge, ACT_S / 3))
+            await _record_result(view, name, await _validate_with_retries(challenge, ACT_S / 3))
             return True
-    return await _removed(view, now_s)
+    return await _delete_expired(view, now_s)
 
 
-async def _removed(view: StorageView, now_s: float) -> bool:
+async def _delete_expired(view: StorageView, now_s: float) -> bool:
     """Delete a page of expired nonces, orders or authorizations. Return whether any were found."""
     for slot in await view.list("acme/used"):
-        if nonces.ended(slot.removesuffix("/"), now_s):
+        if nonces.is_slot_expired(slot.removesuffix("/"), now_s):
             for nonce in await view.list(f"acme/used/{slot.removesuffix('/')}", limit=_PAGE):
                 view.delete(f"acme/used/{slot.removesuffix('/')}/{nonce}")
             return True
     for folder in ("orders", "authz"):
         for day in (name.removesuffix("/") for name in await view.list(f"acme/{folder}")):
-            if int(day) >= now_s // store.DAY_S - _KEPT_DAYS:
+            if int(day) >= now_s // store.DAY_S - _RETENTION_DAYS:
                 continue
             for name in await view.list(f"acme/{folder}/{day}", limit=_PAGE):
                 path = f"acme/{folder}/{day}/{name}"

@@ -35,7 +35,7 @@ class Directory:
 
 
 @dataclass(frozen=True)
-class Asked:
+class AcmeRequest:
     """An ACME request whose signature has been verified.
 
     key: the signing key as a canonical JWK.
@@ -67,7 +67,7 @@ class Asked:
 
 
 @dataclass(frozen=True)
-class Answer:
+class AcmeResponse:
     """An ACME response. A `body` of bytes is sent unchanged, and any other body is encoded as JSON."""
 
     body: Any = None
@@ -77,7 +77,7 @@ class Answer:
     act: Act | None = None
 
 
-Serve = Callable[[Asked], Awaitable[Answer]]
+AcmeHandler = Callable[[AcmeRequest], Awaitable[AcmeResponse]]
 
 
 async def directory_of(ctx: HandlerContext, view: StorageView) -> Directory:
@@ -89,7 +89,7 @@ async def directory_of(ctx: HandlerContext, view: StorageView) -> Directory:
     config = await store.config(view)
     if not config.enabled:
         raise NotFound("ACME is disabled for this mount: write enabled=true to config/acme")
-    mount_url = (await records.settings(view)).path.rstrip("/")
+    mount_url = (await records.load_settings(view)).path.rstrip("/")
     if not mount_url:
         raise FailedPrecondition("the mount's URL is not configured: write path=https://... to config/cluster")
     parts = [f"{folder}/{ctx.fields[name]}" for folder, name in _FOLDERS if ctx.fields.get(name)]
@@ -131,7 +131,7 @@ async def _role(ctx: HandlerContext, view: StorageView, config: Config) -> Role:
 async def _check_issuer(ctx: HandlerContext, view: StorageView, config: Config, role: Role) -> None:
     if config.allowed_issuers == store.ANY:
         return
-    index = await records.index(view)
+    index = await records.load_index(view)
     requested, *allowed = (
         records.resolve(index.issuers, reference, index.issuer)
         for reference in (ctx.fields.get("issuer") or role.issuer_ref, *config.allowed_issuers)
@@ -140,7 +140,7 @@ async def _check_issuer(ctx: HandlerContext, view: StorageView, config: Config, 
         raise Problem("unauthorized", "this issuer is not allowed for ACME: see allowed_issuers in config/acme")
 
 
-def signed(serve: Serve, *, jwk: bool = False, kid: bool = True) -> Callable[..., Awaitable[Response]]:
+def signed_handler(serve: AcmeHandler, *, jwk: bool = False, kid: bool = True) -> Callable[..., Awaitable[Response]]:
     """Wrap `serve` in a handler that verifies the JWS and consumes its nonce.
 
     `jwk` allows signing with an embedded key, and `kid` allows signing with an account's key. `serve` must raise
@@ -151,17 +151,19 @@ def signed(serve: Serve, *, jwk: bool = False, kid: bool = True) -> Callable[...
         directory = None
         try:
             directory = await directory_of(ctx, view)
-            asked = await _opened(ctx, view, directory, jwk=jwk, kid=kid)
+            asked = await _verify_request(ctx, view, directory, jwk=jwk, kid=kid)
             await nonces.use(ctx, view, asked.message.header.get("nonce"))
             answer = await serve(asked)
         except Problem as problem:
-            answer = Answer(problem.shown, problem.status, content_type="application/problem+json")
-        return await answered(ctx, view, directory, answer)
+            answer = AcmeResponse(problem.shown, problem.status, content_type="application/problem+json")
+        return await to_http_response(ctx, view, directory, answer)
 
     return handler
 
 
-async def answered(ctx: HandlerContext, view: StorageView, directory: Directory | None, answer: Answer) -> Response:
+async def to_http_response(
+    ctx: HandlerContext, view: StorageView, directory: Directory | None, answer: AcmeResponse
+) -> Response:
     """Build the HTTP response, adding a new Replay-Nonce and a link to the directory."""
     headers = [*answer.headers, ("Replay-Nonce", await nonces.new(ctx, view))]
     if directory is not None:
@@ -171,7 +173,9 @@ async def answered(ctx: HandlerContext, view: StorageView, directory: Directory 
     return Response(raw=raw, act=answer.act)
 
 
-async def _opened(ctx: HandlerContext, view: StorageView, directory: Directory, *, jwk: bool, kid: bool) -> Asked:
+async def _verify_request(
+    ctx: HandlerContext, view: StorageView, directory: Directory, *, jwk: bool, kid: bool
+) -> AcmeRequest:
     message = jws.read(ctx.data)
     header = message.header
     mount = directory.url.removesuffix(directory.name)
@@ -183,7 +187,7 @@ async def _opened(ctx: HandlerContext, view: StorageView, directory: Directory, 
     if "jwk" in header:
         key = jws.public_key(header["jwk"])
         jws.check(message, key)
-        return Asked(ctx, view, directory, message, key)
+        return AcmeRequest(ctx, view, directory, message, key)
     account_id = str(header["kid"]).removeprefix(f"{directory.url}/account/")
     account = await account_of(view, account_id)
     if account is None or account.directory != directory.name:
@@ -195,7 +199,7 @@ async def _opened(ctx: HandlerContext, view: StorageView, directory: Directory, 
         raise Problem(
             "externalAccountRequired", "the account has no external account binding, which eab_policy now requires"
         )
-    return Asked(ctx, view, directory, message, account.key, account, account_id)
+    return AcmeRequest(ctx, view, directory, message, account.key, account, account_id)
 
 
 async def account_of(view: StorageView, account_id: str) -> Account | None:
@@ -205,7 +209,7 @@ async def account_of(view: StorageView, account_id: str) -> Account | None:
     return await records.find(view, f"acme/accounts/{account_id}", Account)
 
 
-async def show(ctx: HandlerContext, view: StorageView) -> Response:
+async def read_directory(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the directory object, which lists the endpoint URLs. Requires no signature."""
     try:
         directory = await directory_of(ctx, view)
@@ -225,4 +229,4 @@ async def show(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def new_nonce(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an empty response with a new nonce."""
-    return await answered(ctx, view, None, Answer(b""))
+    return await to_http_response(ctx, view, None, AcmeResponse(b""))

@@ -22,7 +22,7 @@ _MEMBERS = {"RSA": ("e", "kty", "n"), "EC": ("crv", "kty", "x", "y"), "OKP": ("c
 """The required JWK members of each key type, in thumbprint order (RFC 7638)."""
 
 _ALGORITHMS = {"RSA": "RS256", "P-256": "ES256", "P-384": "ES384", "P-521": "ES512", "Ed25519": "EdDSA"}
-_KNOWN = get_default_algorithms()
+_VERIFIERS = get_default_algorithms()
 
 
 @dataclass(frozen=True)
@@ -39,12 +39,12 @@ class Jws:
         return _object(self.payload, "payload")
 
 
-def encoded(data: bytes) -> str:
+def encode_base64url(data: bytes) -> str:
     """Encode bytes as unpadded base64url."""
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
 
 
-def decoded(text: Any, what: str) -> bytes:
+def decode_base64url(text: Any, what: str) -> bytes:
     """Decode unpadded base64url. Raise Problem if it is malformed."""
     try:
         if not isinstance(text, str) or "=" in text or not text.isascii():
@@ -59,10 +59,15 @@ def read(message: Mapping[str, Any]) -> Jws:
     protected, payload, signature = (message.get(name) for name in ("protected", "payload", "signature"))
     if message.get("header") or message.get("signatures"):
         raise malformed("a request must have exactly one signature and no unprotected header")
-    header = _object(decoded(protected, "protected"), "protected")
+    header = _object(decode_base64url(protected, "protected"), "protected")
     if header.get("b64", True) is not True or header.get("crit"):
         raise malformed("the JWS header requires an unsupported extension")
-    return Jws(header, decoded(payload, "payload"), decoded(signature, "signature"), f"{protected}.{payload}".encode())
+    return Jws(
+        header,
+        decode_base64url(payload, "payload"),
+        decode_base64url(signature, "signature"),
+        f"{protected}.{payload}".encode(),
+    )
 
 
 def public_key(given: Any) -> str:
@@ -71,7 +76,7 @@ def public_key(given: Any) -> str:
     if names is None or not all(isinstance(given.get(name), str) for name in names):
         raise Problem("badPublicKey", "the key must be RSA, EC or Ed25519")
     key = json.dumps({name: given[name] for name in names}, separators=(",", ":"))
-    parsed = _parsed(key)
+    parsed = _load_jwk(key)
     if isinstance(parsed, rsa.RSAPublicKey) and not 2048 <= parsed.key_size <= 8192:
         raise Problem("badPublicKey", "an RSA key must have 2048 to 8192 bits")
     return key
@@ -79,12 +84,12 @@ def public_key(given: Any) -> str:
 
 def thumbprint(key: str) -> str:
     """Return the RFC 7638 thumbprint of a canonical JWK from `public_key`."""
-    return encoded(hashlib.sha256(key.encode()).digest())
+    return encode_base64url(hashlib.sha256(key.encode()).digest())
 
 
 def der_of(key: str) -> bytes:
     """Convert a canonical JWK to SubjectPublicKeyInfo DER."""
-    der: bytes = _parsed(key).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    der: bytes = _load_jwk(key).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return der
 
 
@@ -93,7 +98,7 @@ def check(message: Jws, key: str) -> None:
     algorithm = _algorithm(key)
     if message.header.get("alg") != algorithm:
         raise Problem("badSignatureAlgorithm", f"alg must be {algorithm} for this type of key")
-    if not _KNOWN[algorithm].verify(message.signed, _parsed(key), message.signature):
+    if not _VERIFIERS[algorithm].verify(message.signed, _load_jwk(key), message.signature):
         raise malformed("the signature does not match the key")
 
 
@@ -110,12 +115,12 @@ def _algorithm(key: str) -> str:
     return _ALGORITHMS.get(members.get("crv", members["kty"]), "")
 
 
-def _parsed(key: str) -> Any:
+def _load_jwk(key: str) -> Any:
     name = _algorithm(key)
     try:
         if not name:
             raise InvalidKeyError
-        return _KNOWN[name].from_jwk(key)
+        return _VERIFIERS[name].from_jwk(key)
     except (InvalidKeyError, ValueError):
         raise Problem("badPublicKey", "the key cannot be parsed, or uses an unsupported curve") from None
 

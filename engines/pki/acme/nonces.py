@@ -9,16 +9,16 @@ from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.proto.errors import FailedPrecondition
 
-LIFE_S = 1800
+NONCE_TTL_S = 1800
 SLOT_S = 900
-_EARLY_S = 60
+_CLOCK_SKEW_S = 60
 """The tolerated clock skew between nodes."""
 
 _SECRET = "acme/secret"  # noqa: S105 - where it is
 _SIZES = (5, 16)
 
 
-async def begin(ctx: HandlerContext, view: StorageView) -> None:
+async def ensure_hmac_key(ctx: HandlerContext, view: StorageView) -> None:
     """Generate the HMAC key for nonces, unless it exists."""
     if await view.get(_SECRET) is None:
         view.put(_SECRET, ctx.random_bytes(32))
@@ -27,7 +27,7 @@ async def begin(ctx: HandlerContext, view: StorageView) -> None:
 async def new(ctx: HandlerContext, view: StorageView) -> str:
     """Return a new nonce."""
     body = int(ctx.now.timestamp()).to_bytes(_SIZES[0]) + ctx.random_bytes(_SIZES[1])
-    return jws.encoded(body + await _mac(view, body))
+    return jws.encode_base64url(body + await _mac(view, body))
 
 
 async def use(ctx: HandlerContext, view: StorageView, nonce: object) -> None:
@@ -36,7 +36,7 @@ async def use(ctx: HandlerContext, view: StorageView, nonce: object) -> None:
         "badNonce", "the nonce is unknown, expired or already used: retry with the nonce in this response"
     )
     try:
-        raw = jws.decoded(nonce, "nonce")
+        raw = jws.decode_base64url(nonce, "nonce")
     except Problem:
         raise bad_nonce from None
     size = sum(_SIZES)
@@ -45,14 +45,14 @@ async def use(ctx: HandlerContext, view: StorageView, nonce: object) -> None:
         raise bad_nonce
     issued_at, now = int.from_bytes(body[: _SIZES[0]]), int(ctx.now.timestamp())
     path = f"acme/used/{issued_at // SLOT_S}/{body[_SIZES[0] :].hex()}"
-    if not now - LIFE_S < issued_at <= now + _EARLY_S or await view.get(path) is not None:
+    if not now - NONCE_TTL_S < issued_at <= now + _CLOCK_SKEW_S or await view.get(path) is not None:
         raise bad_nonce
     view.put(path, b"1")
 
 
-def ended(slot: str, now_s: float) -> bool:
+def is_slot_expired(slot: str, now_s: float) -> bool:
     """Return whether all nonces of a time slot have expired."""
-    return (int(slot) + 1) * SLOT_S + LIFE_S + _EARLY_S < now_s
+    return (int(slot) + 1) * SLOT_S + NONCE_TTL_S + _CLOCK_SKEW_S < now_s
 
 
 async def _mac(view: StorageView, body: bytes) -> bytes:

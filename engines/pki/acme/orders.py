@@ -13,17 +13,20 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Caller
 from holdfast.core.plugin.times import rfc3339
-from holdfast.engines.pki import forms, keys, names, records, signing
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import issuance as signing
+from holdfast.engines.pki import keys, records
+from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki.acme import accounts, jws, store
-from holdfast.engines.pki.acme.directory import Answer, Asked
+from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse
 from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.engines.pki.acme.store import Authorization, Order
-from holdfast.engines.pki.certificates import Names, Plan, Subject
 from holdfast.engines.pki.records import Certificate
 from holdfast.engines.pki.role import ANY_KEY, SUBJECT, Role
+from holdfast.engines.pki.x509_builder import CertificateTemplate, Subject, SubjectAltNames
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
-LIFE_S = store.DAY_S
+ORDER_TTL_S = store.DAY_S
 """The lifetime of an order and its authorizations."""
 
 IDENTIFIERS_MAX = 100
@@ -38,7 +41,7 @@ _BY_HTTP, _BY_DNS = ("http-01",), ("dns-01",)
 _PEM_CHAIN = "application/pem-certificate-chain"
 
 
-async def make(asked: Asked) -> Answer:
+async def new_order(asked: AcmeRequest) -> AcmeResponse:
     """Create an order, with a pending authorization for each identifier."""
     payload = asked.message.members()
     if payload.get("notBefore"):
@@ -50,9 +53,9 @@ async def make(asked: Asked) -> Answer:
         raise Problem(
             "rateLimited", f"the account has created {ORDERS_MAX} orders in the last few days: retry in a day"
         )
-    not_after = _end(asked, payload.get("notAfter"))
-    accounts.used(asked)
-    expires, authorizations = asked.now + LIFE_S, []
+    not_after = _validate_not_after(asked, payload.get("notAfter"))
+    accounts.record_account_use(asked)
+    expires, authorizations = asked.now + ORDER_TTL_S, []
     for kind, value in identifiers:
         wildcard = value.startswith("*.")
         challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS)
@@ -63,10 +66,10 @@ async def make(asked: Asked) -> Answer:
             wildcard=wildcard,
             expires=expires,
             directory=asked.directory.name,
-            tokens={challenge: jws.encoded(asked.ctx.random_bytes(32)) for challenge in challenges},
+            tokens={challenge: jws.encode_base64url(asked.ctx.random_bytes(32)) for challenge in challenges},
         )
         authorizations.append(store.new_id(asked.ctx))
-        records.save(asked.view, store.place("authz", authorizations[-1]), authorization)
+        records.save(asked.view, store.storage_path("authz", authorizations[-1]), authorization)
     order = Order(
         account=asked.account_id,
         identifiers=identifiers,
@@ -75,36 +78,36 @@ async def make(asked: Asked) -> Answer:
         not_after=not_after,
     )
     order_id = store.new_id(asked.ctx)
-    records.save(asked.view, store.place("orders", order_id), order)
+    records.save(asked.view, store.storage_path("orders", order_id), order)
     asked.view.put(f"{folder}/{order_id}", b"1")
-    return await _shown(asked, order_id, order, 201)
+    return await _order_response(asked, order_id, order, 201)
 
 
-async def read(asked: Asked) -> Answer:
+async def read(asked: AcmeRequest) -> AcmeResponse:
     """Return an order and its status."""
-    return await _shown(asked, *await _own(asked))
+    return await _order_response(asked, *await _load_own_order(asked))
 
 
-async def of_account(asked: Asked) -> Answer:
+async def list_orders(asked: AcmeRequest) -> AcmeResponse:
     """List the URLs of the account's orders."""
     order_ids = await asked.view.list(f"acme/of/{asked.account_id}", limit=ORDERS_MAX)
-    return Answer({"orders": [asked.url("order", order_id) for order_id in sorted(order_ids)]})
+    return AcmeResponse({"orders": [asked.url("order", order_id) for order_id in sorted(order_ids)]})
 
 
-async def finalize(asked: Asked) -> Answer:
+async def finalize(asked: AcmeRequest) -> AcmeResponse:
     """Sign the CSR of an order whose authorizations are all valid."""
-    order_id, order = await _own(asked)
+    order_id, order = await _load_own_order(asked)
     status, _ = await _status(asked, order)
     if status != store.READY:
         raise Problem("orderNotReady", f"the order is {status}: all its authorizations must be valid first")
     role = asked.directory.role
     check_names(role, order.identifiers)  # the role may have changed since the order was created
-    request = _request(jws.decoded(asked.message.members().get("csr"), "csr"))
-    subject = _wanted(request, order)
+    request = _parse_csr(jws.decode_base64url(asked.message.members().get("csr"), "csr"))
+    subject = _check_csr_names(request, order)
     public = request.public_key()
     try:
         keys.check_public(public, "csr")
-        kind, bits = keys.kind_of(public)
+        kind, bits = keys.type_and_bits(public)
     except InvalidArgument as error:
         raise Problem("badCSR", error.message) from None
     if keys.public_der(public) == jws.der_of(asked.key):
@@ -116,14 +119,14 @@ async def finalize(asked: Asked) -> Answer:
         for kind in ("dns", "ip")
     }
     attributes = {name: getattr(role, name) for name in SUBJECT}
-    plan = Plan(
+    plan = CertificateTemplate(
         public=keys.public_der(public),
         subject=Subject(common_name=subject, **attributes),
-        names=Names(dns=by_kind["dns"], ips=by_kind["ip"]),
+        names=SubjectAltNames(dns=by_kind["dns"], ips=by_kind["ip"]),
     )
     ctx = msgspec.structs.replace(asked.ctx, data={"not_after": order.not_after})
     try:
-        issued = (await signing.signed(ctx, asked.view, role, plan)).data or {}
+        issued = (await signing.sign_and_store(ctx, asked.view, role, plan)).data or {}
     except (InvalidArgument, FailedPrecondition, NotFound) as error:  # a fault of the issuer or role, not the client
         raise Problem("serverInternal", error.message) from None
     if not role.no_store:
@@ -133,16 +136,16 @@ async def finalize(asked: Asked) -> Answer:
         records.save(asked.view, path, msgspec.structs.replace(record, account=asked.account_id))
     chain = [issued["certificate"], *issued["ca_chain"]]
     order = msgspec.structs.replace(order, certificate="\n".join(chain) + "\n")
-    records.save(asked.view, store.place("orders", order_id), order)
-    return await _shown(asked, order_id, order)
+    records.save(asked.view, store.storage_path("orders", order_id), order)
+    return await _order_response(asked, order_id, order)
 
 
-async def certificate(asked: Asked) -> Answer:
+async def certificate(asked: AcmeRequest) -> AcmeResponse:
     """Return an order's certificate chain in PEM."""
-    _, order = await _own(asked)
+    _, order = await _load_own_order(asked)
     if not order.certificate:
         raise Problem("orderNotReady", "the order has no certificate yet: finalize it first")
-    return Answer(order.certificate.encode(), content_type=_PEM_CHAIN)
+    return AcmeResponse(order.certificate.encode(), content_type=_PEM_CHAIN)
 
 
 def check_names(role: Role, identifiers: tuple[tuple[str, str], ...]) -> None:
@@ -150,12 +153,12 @@ def check_names(role: Role, identifiers: tuple[tuple[str, str], ...]) -> None:
     dns = tuple(value for kind, value in identifiers if kind == "dns")
     ips = tuple(value for kind, value in identifiers if kind == "ip")
     try:
-        names.names(role, Names(dns=dns, ips=ips), "", Caller(), repeat_cn=False)
+        names.names(role, SubjectAltNames(dns=dns, ips=ips), "", Caller(), repeat_cn=False)
     except InvalidArgument as error:
         raise Problem("rejectedIdentifier", error.message) from None
 
 
-async def _own(asked: Asked) -> tuple[str, Order]:
+async def _load_own_order(asked: AcmeRequest) -> tuple[str, Order]:
     order_id = asked.ctx.fields["order"]
     order = await store.load(asked.view, "orders", order_id, Order)
     if order.account != asked.account_id:
@@ -163,7 +166,7 @@ async def _own(asked: Asked) -> tuple[str, Order]:
     return order_id, order
 
 
-async def _status(asked: Asked, order: Order) -> tuple[str, Mapping[str, Any] | None]:
+async def _status(asked: AcmeRequest, order: Order) -> tuple[str, Mapping[str, Any] | None]:
     """Return an order's status, derived from its authorizations, and the problem that invalidated it, if any."""
     if order.certificate:
         return store.VALID, None
@@ -176,7 +179,7 @@ async def _status(asked: Asked, order: Order) -> tuple[str, Mapping[str, Any] | 
     return store.READY if all(authz.status == store.VALID for authz in authorizations) else store.PENDING, None
 
 
-async def _shown(asked: Asked, order_id: str, order: Order, status: int = 200) -> Answer:
+async def _order_response(asked: AcmeRequest, order_id: str, order: Order, status: int = 200) -> AcmeResponse:
     url = asked.url("order", order_id)
     state, problem = await _status(asked, order)
     body: dict[str, Any] = {
@@ -192,7 +195,7 @@ async def _shown(asked: Asked, order_id: str, order: Order, status: int = 200) -
         body["certificate"] = f"{url}/cert"
     if problem:
         body["error"] = problem
-    return Answer(body, status, headers=(("Location", url),))
+    return AcmeResponse(body, status, headers=(("Location", url),))
 
 
 def _identifiers(given: Any) -> tuple[tuple[str, str], ...]:
@@ -205,7 +208,7 @@ def _identifier(given: Any) -> tuple[str, str]:
     kind, value = (given.get("type"), given.get("value")) if isinstance(given, dict) else (None, None)
     if not isinstance(value, str) or kind not in ("dns", "ip"):
         raise Problem("unsupportedIdentifier", "each identifier must have the type dns or ip, and a value")
-    identifier = _named(value)
+    identifier = _normalize_identifier(value)
     if kind == "ip":
         if identifier[0] != "ip" or "%" in value:
             raise malformed("an identifier of type ip must be an IP address")
@@ -219,38 +222,38 @@ def _identifier(given: Any) -> tuple[str, str]:
     return identifier
 
 
-def _named(value: str) -> tuple[str, str]:
+def _normalize_identifier(value: str) -> tuple[str, str]:
     """Normalize a host name or IP address to a (type, value) identifier."""
     try:
         return "ip", str(ipaddress.ip_address(value))
     except ValueError:
-        return "dns", names.in_dns(value).lower().removesuffix(".")
+        return "dns", names.to_idna(value).lower().removesuffix(".")
 
 
-def _request(der: bytes) -> x509.CertificateSigningRequest:
+def _parse_csr(der: bytes) -> x509.CertificateSigningRequest:
     try:
         request = x509.load_der_x509_csr(der)
         pem = request.public_bytes(Encoding.PEM).decode()
-        return forms.read_request(pem)
-    except (*forms.UNREADABLE, InvalidArgument):
+        return forms.read_csr(pem)
+    except (*forms.PARSE_ERRORS, InvalidArgument):
         raise Problem("badCSR", "csr is not a valid CSR that is signed by its own key") from None
 
 
-def _wanted(request: x509.CertificateSigningRequest, order: Order) -> str:
+def _check_csr_names(request: x509.CertificateSigningRequest, order: Order) -> str:
     """Return the CSR's common name. Raise Problem unless the CSR's names equal the order's identifiers."""
     try:
-        sans, common_name = names.of_request(request), names.common_name_of(request)
+        sans, common_name = names.csr_sans(request), names.csr_common_name(request)
     except InvalidArgument as error:
         raise Problem("badCSR", error.message) from None
-    requested = {("dns", _named(name)[1]) for name in sans.dns} | {("ip", name) for name in sans.ips}
+    requested = {("dns", _normalize_identifier(name)[1]) for name in sans.dns} | {("ip", name) for name in sans.ips}
     if common_name:
-        requested.add(_named(common_name))
+        requested.add(_normalize_identifier(common_name))
     if sans.emails or sans.uris or sans.others or requested != set(order.identifiers):
         raise Problem("badCSR", "the names in csr differ from the order's identifiers")
     return common_name
 
 
-def _end(asked: Asked, text: Any) -> str:
+def _validate_not_after(asked: AcmeRequest, text: Any) -> str:
     """Validate an order's notAfter and return it, or "" if it is not set."""
     if not text:
         return ""

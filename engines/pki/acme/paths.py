@@ -23,8 +23,9 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.forms import Networks
 from holdfast.engines.pki import records
-from holdfast.engines.pki.acme import accounts, challenges, directory, nonces, orders, revoking, store
-from holdfast.engines.pki.acme.directory import signed
+from holdfast.engines.pki.acme import accounts, challenges, directory, nonces, orders, store
+from holdfast.engines.pki.acme import revoke_cert as revoking
+from holdfast.engines.pki.acme.directory import signed_handler
 from holdfast.engines.pki.acme.store import Config
 from holdfast.engines.pki.role import Role
 from holdfast.proto.errors import InvalidArgument
@@ -75,17 +76,23 @@ _CAPTURES = {
 _DIRECTORIES = ("acme", "roles/{role}/acme", "issuer/{issuer}/acme", "issuer/{issuer}/roles/{role}/acme")
 
 _SIGNED = {
-    "new-account": (signed(accounts.make, jwk=True, kid=False), "Create an account, or find the account of a key."),
-    "account/{account}": (signed(accounts.change), "Read or update an account."),
-    "key-change": (signed(accounts.change_key), "Change an account's key."),
-    "new-order": (signed(orders.make), "Create an order."),
-    "orders": (signed(orders.of_account), "List an account's orders."),
-    "order/{order}": (signed(orders.read), "Read an order."),
-    "order/{order}/finalize": (signed(orders.finalize), "Finalize an order with a CSR."),
-    "order/{order}/cert": (signed(orders.certificate), "Download an order's certificate."),
-    "authorization/{authorization}": (signed(challenges.read), "Read or deactivate an authorization."),
-    "challenge/{authorization}/{challenge}": (signed(challenges.respond), "Request the validation of a challenge."),
-    "revoke-cert": (signed(revoking.revoke, jwk=True), "Revoke a certificate."),
+    "new-account": (
+        signed_handler(accounts.new_account, jwk=True, kid=False),
+        "Create an account, or find the account of a key.",
+    ),
+    "account/{account}": (signed_handler(accounts.update_account), "Read or update an account."),
+    "key-change": (signed_handler(accounts.change_key), "Change an account's key."),
+    "new-order": (signed_handler(orders.new_order), "Create an order."),
+    "orders": (signed_handler(orders.list_orders), "List an account's orders."),
+    "order/{order}": (signed_handler(orders.read), "Read an order."),
+    "order/{order}/finalize": (signed_handler(orders.finalize), "Finalize an order with a CSR."),
+    "order/{order}/cert": (signed_handler(orders.certificate), "Download an order's certificate."),
+    "authorization/{authorization}": (signed_handler(challenges.read), "Read or deactivate an authorization."),
+    "challenge/{authorization}/{challenge}": (
+        signed_handler(challenges.respond),
+        "Request the validation of a challenge.",
+    ),
+    "revoke-cert": (signed_handler(revoking.revoke, jwk=True), "Revoke a certificate."),
 }
 
 
@@ -99,16 +106,18 @@ def paths() -> Iterator[PathSpec]:
             Operation.UPDATE: OperationSpec(write_config, "Update the ACME configuration.", CONFIG),
         },
     )
-    list_eab = {Operation.LIST: OperationSpec(accounts.bindings, "List the ids of unused EAB keys.")}
+    list_eab = {Operation.LIST: OperationSpec(accounts.list_eab_keys, "List the ids of unused EAB keys.")}
     yield _path("eab", "Unused external account binding (EAB) keys.", list_eab)
-    delete_eab = {Operation.DELETE: OperationSpec(accounts.remove_binding, "Delete an EAB key.")}
+    delete_eab = {Operation.DELETE: OperationSpec(accounts.delete_eab_key, "Delete an EAB key.")}
     yield _path("eab/{binding}", "An external account binding (EAB) key.", delete_eab)
     for base in _DIRECTORIES:
-        read_directory = {Operation.READ: OperationSpec(directory.show, "Read the URLs of the ACME endpoints.")}
+        read_directory = {
+            Operation.READ: OperationSpec(directory.read_directory, "Read the URLs of the ACME endpoints.")
+        }
         yield _path(f"{base}/directory", "An ACME directory.", read_directory, public=True)
         nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Get a new nonce.")}
         yield _path(f"{base}/new-nonce", "Single-use ACME nonces.", nonce, public=True)
-        create_eab = {Operation.UPDATE: OperationSpec(accounts.new_binding, "Create an EAB key.")}
+        create_eab = {Operation.UPDATE: OperationSpec(accounts.create_eab_key, "Create an EAB key.")}
         yield _path(
             f"{base}/new-eab",
             "Creates external account binding (EAB) keys, which authorize a client to create an ACME account.",
@@ -129,7 +138,7 @@ async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # no
     config = await store.config(view)
     values: dict[str, Any] = {name: getattr(config, name) for name in CONFIG}
     body = {name: list(value) if isinstance(value, tuple) else value for name, value in values.items()}
-    return Response(data=body, warnings=_missing(config, (await records.settings(view)).path))
+    return Response(data=body, warnings=_missing_url_warnings(config, (await records.load_settings(view)).path))
 
 
 async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
@@ -158,19 +167,19 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
             raise InvalidArgument("the role does not exist: create it at roles/<name> first", field="allowed_roles")
     if default_role and changed.allowed_roles != store.ANY and default_role not in changed.allowed_roles:
         raise InvalidArgument("the role in default_directory_policy is not in allowed_roles", field="allowed_roles")
-    index = await records.index(view)
+    index = await records.load_index(view)
     for issuer in () if changed.allowed_issuers == store.ANY else changed.allowed_issuers:
         if not records.resolve(index.issuers, issuer, index.issuer):
             raise InvalidArgument("allowed_issuers names an issuer that does not exist", field="allowed_issuers")
     if changed.enabled:
-        if missing := _missing(changed, (await records.settings(view)).path):
+        if missing := _missing_url_warnings(changed, (await records.load_settings(view)).path):
             raise InvalidArgument(missing[0], field="enabled")
-        await nonces.begin(ctx, view)
+        await nonces.ensure_hmac_key(ctx, view)
     records.save(view, "acme/config", changed)
     return await read_config(ctx, view)
 
 
-def _missing(config: Config, path: str) -> tuple[str, ...]:
+def _missing_url_warnings(config: Config, path: str) -> tuple[str, ...]:
     if path or not config.enabled:
         return ()
     return ("clients need the mount's URL: write path=https://HOST:8200/v1/MOUNT to config/cluster",)

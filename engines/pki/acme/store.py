@@ -5,7 +5,7 @@ acme/secret                    the 32-byte HMAC key for nonces
 acme/used/<slot>/<nonce>       a used nonce
 acme/accounts/<id>             an account (`Account`)
 acme/keys/<thumbprint>/<hash>  the id of the account with this key in a directory; `mark_of` computes <hash>
-acme/eab/<id>                  an unused EAB key (`Binding`)
+acme/eab/<id>                  an unused EAB key (`EabKey`)
 acme/orders/<day>/<id>         an order (`Order`)
 acme/authz/<day>/<id>          an authorization (`Authorization`)
 acme/of/<account>/<day>-<id>   the index of an account's orders
@@ -77,7 +77,7 @@ class Account(Record, frozen=True, kw_only=True):
     used: int = 0
 
 
-class Binding(Record, frozen=True, kw_only=True):
+class EabKey(Record, frozen=True, kw_only=True):
     """An EAB key, which authorizes the creation of one account in one directory. `created` is in RFC 3339."""
 
     secret: bytes
@@ -85,7 +85,7 @@ class Binding(Record, frozen=True, kw_only=True):
     created: str
 
     def __repr__(self) -> str:
-        return "<Binding>"
+        return "<EabKey>"
 
 
 class Authorization(Record, frozen=True, kw_only=True):
@@ -136,7 +136,7 @@ def new_id(ctx: HandlerContext) -> str:
     return f"{int(ctx.now.timestamp()) // DAY_S}-{ctx.random_bytes(16).hex()}"
 
 
-def place(folder: str, name: str) -> str:
+def storage_path(folder: str, name: str) -> str:
     """Return the storage path of an order or an authorization. Raise Problem if the id is malformed."""
     if not _ID.fullmatch(name):
         raise malformed("no resource with this id exists")
@@ -145,12 +145,12 @@ def place(folder: str, name: str) -> str:
 
 async def load(view: StorageView, folder: str, name: str, kind: type[T]) -> T:
     """Load an order or an authorization. Raise Problem if it does not exist."""
-    record = await records.find(view, place(folder, name), kind)
+    record = await records.find(view, storage_path(folder, name), kind)
     if record is None:
         raise malformed("no resource with this id exists: it may have expired")
     return record
 
 
-def mark_of(directory: str) -> str:
+def directory_hash(directory: str) -> str:
     """Return a hash of a directory's name, for use in storage paths."""
     return hashlib.sha256(directory.encode()).hexdigest()[:32]

@@ -27,7 +27,7 @@ STEP_S = 5.0
 """The timeout of one HTTP attempt or DNS query, in seconds."""
 
 _REDIRECTS_MAX = 5
-_ANSWER_BYTES_MAX = 16 * 1024
+_RESPONSE_BYTES_MAX = 16 * 1024
 _ADDRESSES_MAX = 4
 
 
@@ -50,7 +50,7 @@ async def check(challenge: Challenge) -> None:
     await (_dns_01 if challenge.kind == "dns-01" else _http_01)(challenge)
 
 
-def may_be_asked(address: IpAddress, allowed: Sequence[str]) -> bool:
+def is_address_allowed(address: IpAddress, allowed: Sequence[str]) -> bool:
     """Return whether validation may connect to an address: it must be in `allowed`, if that is not empty.
 
     By default, only loopback, link-local, multicast, reserved and cloud metadata addresses are forbidden."""
@@ -61,14 +61,16 @@ def may_be_asked(address: IpAddress, allowed: Sequence[str]) -> bool:
 
 
 async def _dns_01(challenge: Challenge) -> None:
-    expected = jws.encoded(hashlib.sha256(challenge.answer.encode()).digest())
+    expected = jws.encode_base64url(hashlib.sha256(challenge.answer.encode()).digest())
     txt_records = await (await _lookups()).texts(f"_acme-challenge.{challenge.host}", challenge.resolver, STEP_S)
     if expected not in txt_records:
         raise Problem("incorrectResponse", "the TXT record of _acme-challenge does not match this challenge")
 
 
 async def _http_01(challenge: Challenge) -> None:
-    addresses = [candidate for candidate in await _addresses(challenge) if may_be_asked(candidate, challenge.allowed)]
+    addresses = [
+        candidate for candidate in await _addresses(challenge) if is_address_allowed(candidate, challenge.allowed)
+    ]
     if not addresses:
         raise Problem(
             "connection", "the host has no address that validation may contact: check allowed_addresses in config/acme"
@@ -77,7 +79,7 @@ async def _http_01(challenge: Challenge) -> None:
     for address in addresses[:_ADDRESSES_MAX]:
         try:
             async with asyncio.timeout(STEP_S):
-                text = await _fetched(challenge, str(address))
+                text = await _fetch(challenge, str(address))
         except (http.HttpError, TimeoutError) as error:
             failure = Problem("connection", f"the host does not respond on port 80 ({http.translate(error)})")
             continue
@@ -109,10 +111,10 @@ async def _lookups() -> Any:
     return await asyncio.to_thread(import_module, f"{__package__}.lookups")
 
 
-async def _fetched(challenge: Challenge, address: str) -> bytes:
+async def _fetch(challenge: Challenge, address: str) -> bytes:
     """Return the response body, following redirects on the same host. Raises HttpError and Problem."""
     path, tls = f"/.well-known/acme-challenge/{challenge.token}", False
-    limits = http.Limits(STEP_S, _ANSWER_BYTES_MAX, truncate=True)
+    limits = http.Limits(STEP_S, _RESPONSE_BYTES_MAX, truncate=True)
     for _ in range(_REDIRECTS_MAX):
         response = await http.probe(
             address, HTTPS_PORT if tls else HTTP_PORT, challenge.host, path, tls=tls, limits=limits
@@ -121,11 +123,11 @@ async def _fetched(challenge: Challenge, address: str) -> bytes:
             if response.status != 200:
                 raise Problem("unauthorized", f"the host returned HTTP status {response.status}")
             return response.body
-        path, tls = _followed(challenge.host, response.headers.get("Location", ""), tls=tls)
+        path, tls = _parse_redirect(challenge.host, response.headers.get("Location", ""), tls=tls)
     raise Problem("connection", "the host redirects too many times")
 
 
-def _followed(host: str, location: str, *, tls: bool) -> tuple[str, bool]:
+def _parse_redirect(host: str, location: str, *, tls: bool) -> tuple[str, bool]:
     """Return a redirect's path and whether it uses TLS. Raises Problem for another host or port."""
     try:
         parts = urllib.parse.urlsplit(location)

@@ -13,8 +13,17 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.soft_delete import Rules
 from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.core.plugin.times import rfc3339
-from holdfast.engines.pki import forms, keys
-from holdfast.engines.pki.managed.model import PEM, PKCS12, RENEWED_AT_PERCENT, SELF, UNKNOWN, Managed, Policy
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys
+from holdfast.engines.pki.managed.model import (
+    PEM,
+    PKCS12,
+    RENEWED_AT_PERCENT,
+    SELF,
+    UNKNOWN,
+    ManagedCertificate,
+    Policy,
+)
 from holdfast.proto.errors import InvalidArgument
 
 MONTHS_MAX = 1200
@@ -86,15 +95,15 @@ ISSUER: Mapping[str, Field] = {
     "enabled": Boolean("Whether the issuer may sign."),
 }
 
-_USUAL_USAGE = ("digitalSignature", "keyEncipherment")
-_USUAL_PURPOSES = ("1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2")  # serverAuth and clientAuth
+_DEFAULT_KEY_USAGE = ("digitalSignature", "keyEncipherment")
+_DEFAULT_EXT_KEY_USAGE = ("1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2")  # serverAuth and clientAuth
 
 
 def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
     """Merge the request's parameters into the previous policy. Raise InvalidArgument if the result is invalid."""
     changes = {name: data[name] for name in POLICY if data[name] not in (None, "")}
     if before is None:
-        changes = {"key_usage": _USUAL_USAGE, "purposes": _USUAL_PURPOSES, **changes}
+        changes = {"key_usage": _DEFAULT_KEY_USAGE, "purposes": _DEFAULT_EXT_KEY_USAGE, **changes}
     if str(changes.get("issuer", "")).lower() in (SELF, UNKNOWN):
         changes["issuer"] = changes["issuer"].lower()
     if changes.get("renewed_days_before"):
@@ -104,13 +113,13 @@ def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
     policy: Policy = msgspec.structs.replace(before or Policy(), **changes)
     if not policy.subject and not policy.alt_names:
         raise InvalidArgument("subject is missing: send one, such as CN=www.example.com", field="subject")
-    keys.bits_of(policy.key_type, policy.key_bits)
+    keys.resolve_key_bits(policy.key_type, policy.key_bits)
     if policy.hsm and data["exportable"]:
         raise InvalidArgument("a key in the HSM cannot be exportable", field="exportable")
     return msgspec.structs.replace(policy, exportable=False) if policy.hsm else policy
 
 
-def shown(name: str, managed: Managed, number: int, rules: Rules) -> dict[str, Any]:
+def version_to_response(name: str, managed: ManagedCertificate, number: int, rules: Rules) -> dict[str, Any]:
     """Return the response fields of a version, with its policy and without its key."""
     version = managed.versions[number]
     body = {
@@ -126,7 +135,7 @@ def shown(name: str, managed: Managed, number: int, rules: Rules) -> dict[str, A
         "not_after": rfc3339(version.ends),
         "enabled": version.enabled,
         "tags": version.tags,
-        "policy": shown_policy(managed.policy),
+        "policy": policy_to_response(managed.policy),
         "renewal_time": _time(managed.due if managed.deleted is None else None),
         "renewal_role": managed.role,
         "renewal_error": managed.failed,
@@ -138,7 +147,7 @@ def shown(name: str, managed: Managed, number: int, rules: Rules) -> dict[str, A
     return body
 
 
-def shown_policy(policy: Policy) -> dict[str, Any]:
+def policy_to_response(policy: Policy) -> dict[str, Any]:
     """Return a policy in the format of its request parameters."""
     values = {name: getattr(policy, name) for name in POLICY}
     return {name: list(value) if isinstance(value, tuple) else value for name, value in values.items()}

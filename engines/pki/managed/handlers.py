@@ -16,25 +16,26 @@ from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
-from holdfast.engines.pki import forms, keys
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed import hsm_keys, store
-from holdfast.engines.pki.managed.certifying import authorize, certified, new_key, requested, version_of
-from holdfast.engines.pki.managed.fields import BITS_MAX, policy_of, shown, shown_policy
+from holdfast.engines.pki.managed.fields import BITS_MAX, policy_of, policy_to_response, version_to_response
 from holdfast.engines.pki.managed.model import (
     CANCELLED,
     COMPLETED,
     IN_PROGRESS,
     PEM,
     UNKNOWN,
-    Managed,
+    ManagedCertificate,
     Pending,
 )
+from holdfast.engines.pki.managed.policy_issuance import authorize, build_policy_csr, issue_version, new_key, version_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 
 async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Create a version, or a pending CSR if an external CA signs."""
-    name, before = ctx.fields["name"], await store.load_to_make(ctx, view)
+    name, before = ctx.fields["name"], await store.load_for_create(ctx, view)
     policy = policy_of(ctx.data, before.policy if before else None)
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
     if before is not None and before.pending is not None and before.pending.status == IN_PROGRESS:
@@ -45,8 +46,8 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     private = reused or await new_key(ctx, policy)
     exportable = reused is None or managed.versions[managed.latest].exportable
     tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
-    store.leave_pending(view, managed)
-    csr = await ctx.compute(requested, policy, private)
+    store.discard_pending_hsm_key(view, managed)
+    csr = await ctx.compute(build_policy_csr, policy, private)
     if policy.issuer == UNKNOWN:
         pending = Pending(
             status=IN_PROGRESS, request=csr, issuer=UNKNOWN, tags=tags, enabled=enabled, exportable=exportable
@@ -54,35 +55,35 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         managed = msgspec.structs.replace(managed, pending=pending)
         store.save_key(view, managed, 0, private, policy.key_type)
     else:
-        version = await certified(ctx, view, managed, private, tags)
+        version = await issue_version(ctx, view, managed, private, tags)
         managed = managed.with_version(msgspec.structs.replace(version, enabled=enabled, exportable=exportable))
         pending = Pending(status=COMPLETED, request=csr, issuer=policy.issuer)
         managed = msgspec.structs.replace(managed, pending=pending)
         store.save_key(view, managed, managed.latest, private, policy.key_type)
     store.save(view, name, before, managed)
-    return Response(data=store.shown_pending(name, pending))
+    return Response(data=store.pending_to_response(name, pending))
 
 
-async def bring(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
+async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Import a certificate and its private key as a new version."""
-    name, before = ctx.fields["name"], await store.load_to_make(ctx, view)
-    private, certificates = await _bundle(ctx)
+    name, before = ctx.fields["name"], await store.load_for_create(ctx, view)
+    private, certificates = await _parse_bundle(ctx)
     leaf = certificates[0]
-    kind, bits = keys.kind_of(leaf.public_key())
+    kind, bits = keys.type_and_bits(leaf.public_key())
     parameters = {**ctx.data, "key_type": ctx.data["key_type"] or kind, "key_bits": min(bits, BITS_MAX)}
     parameters["subject"] = ctx.data["subject"] or leaf.subject.rfc4514_string() or "CN="
     parameters["issuer"] = ctx.data["issuer"] or UNKNOWN
     policy = policy_of(parameters, before.policy if before else None)
     # Authorize even if the policy is unchanged, because a renewal may have the role sign the imported key.
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
-    version = version_of(ctx, *_encoded(certificates), ctx.data["tags"] or {})
+    version = version_of(ctx, *_leaf_and_chain(certificates), ctx.data["tags"] or {})
     version = msgspec.structs.replace(version, enabled=ctx.data["enabled"] is not False)
     if managed.policy.hsm:
-        return await hsm_keys.bring(hsm, ctx, view, before, managed, version, private)
+        return await hsm_keys.import_version(hsm, ctx, view, before, managed, version, private)
     managed = managed.with_version(version)
     store.save_key(view, managed, managed.latest, private, kind)
     store.save(view, name, before, managed)
-    return await _one(view, name, managed, managed.latest)
+    return await _version_response(view, name, managed, managed.latest)
 
 
 async def merge(ctx: HandlerContext, view: StorageView) -> Response:
@@ -97,7 +98,7 @@ async def merge(ctx: HandlerContext, view: StorageView) -> Response:
     if leaf is None:
         raise InvalidArgument("none of the certificates matches the key of the pending version", field="certificates")
     ordered = [leaf, *(cert for cert in certificates if cert is not leaf)]
-    version = version_of(ctx, *_encoded(ordered), ctx.data["tags"] or pending.tags)
+    version = version_of(ctx, *_leaf_and_chain(ordered), ctx.data["tags"] or pending.tags)
     enabled = pending.enabled and ctx.data["enabled"] is not False
     version = msgspec.structs.replace(version, enabled=enabled, exportable=pending.exportable, hsm=pending.hsm)
     managed = before.with_version(version)
@@ -106,13 +107,13 @@ async def merge(ctx: HandlerContext, view: StorageView) -> Response:
     completed = msgspec.structs.replace(pending, status=COMPLETED, hsm=b"")
     managed = msgspec.structs.replace(store.drop_pending(view, managed), pending=completed)
     store.save(view, name, before, managed)
-    return await _one(view, name, managed, managed.latest)
+    return await _version_response(view, name, managed, managed.latest)
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a version without its private key."""
     managed = await store.load(ctx, view)
-    return await _one(view, ctx.fields["name"], managed, number_of(managed, ctx.fields["version"]))
+    return await _version_response(view, ctx.fields["name"], managed, number_of(managed, ctx.fields["version"]))
 
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
@@ -128,7 +129,7 @@ async def update(ctx: HandlerContext, view: StorageView) -> Response:
     )
     managed = msgspec.structs.replace(before, versions={**before.versions, number: changed})
     store.save(view, name, before, managed)
-    return await _one(view, name, managed, number)
+    return await _version_response(view, name, managed, number)
 
 
 async def private(ctx: HandlerContext, view: StorageView) -> Response:
@@ -146,20 +147,20 @@ async def private(ctx: HandlerContext, view: StorageView) -> Response:
         )
     key = b"" if non_exportable else await store.key_of(view, managed, number)
     value = await ctx.compute(
-        _written, ctx.fields["name"], key, (version.certificate, *version.chain), policy.content_type
+        _encode_bundle, ctx.fields["name"], key, (version.certificate, *version.chain), policy.content_type
     )
-    body = shown(ctx.fields["name"], managed, number, await rules(view))
+    body = version_to_response(ctx.fields["name"], managed, number, await rules(view))
     return Response(data={**body, "value": value, "content_type": policy.content_type})
 
 
-async def listed(ctx: HandlerContext, view: StorageView) -> Response:
+async def list_certificates(ctx: HandlerContext, view: StorageView) -> Response:
     """List the active or the soft-deleted certificates, each with its latest version."""
     names, warnings = await names_in(ctx, view, store.FOLDER)
     info, retention = {}, await rules(view)
     async for name in paced(names):
         managed = await store.find(view, name)
         if managed is not None and managed.versions and (managed.deleted is not None) is ctx.data["deleted"]:
-            info[name] = shown(name, managed, managed.latest, retention)
+            info[name] = version_to_response(name, managed, managed.latest, retention)
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
 
@@ -167,13 +168,13 @@ async def versions(ctx: HandlerContext, view: StorageView) -> Response:
     """List a certificate's versions, oldest first."""
     name, managed, retention = ctx.fields["name"], await store.load(ctx, view), await rules(view)
     numbers = [number for number in sorted(managed.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): shown(name, managed, number, retention) for number in numbers}
+    info = {str(number): version_to_response(name, managed, number, retention) for number in numbers}
     return Response(data={"keys": list(info), "key_info": info})
 
 
 async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a certificate's policy."""
-    return Response(data=shown_policy((await store.load(ctx, view)).policy))
+    return Response(data=policy_to_response((await store.load(ctx, view)).policy))
 
 
 async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
@@ -185,10 +186,12 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     except (PermissionDenied, FailedPrecondition, InvalidArgument):
         if policy != before.policy:
             raise
-        return Response(data=shown_policy(policy))  # writing the same policy needs no authorization, and grants none
+        return Response(
+            data=policy_to_response(policy)
+        )  # writing the same policy needs no authorization, and grants none
     managed = store.with_policy(ctx, before, policy, role)
     store.save(view, ctx.fields["name"], before, managed)
-    return Response(data=shown_policy(managed.policy))
+    return Response(data=policy_to_response(managed.policy))
 
 
 async def read_pending(ctx: HandlerContext, view: StorageView) -> Response:
@@ -196,7 +199,7 @@ async def read_pending(ctx: HandlerContext, view: StorageView) -> Response:
     pending = (await store.load(ctx, view)).pending
     if pending is None:
         raise NotFound("no version is pending")
-    return Response(data=store.shown_pending(ctx.fields["name"], pending))
+    return Response(data=store.pending_to_response(ctx.fields["name"], pending))
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
@@ -206,16 +209,16 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
         raise FailedPrecondition("no pending version exists that could be cancelled")
     pending = msgspec.structs.replace(before.pending, status=CANCELLED)
     store.save(view, ctx.fields["name"], before, msgspec.structs.replace(before, pending=pending))
-    return Response(data=store.shown_pending(ctx.fields["name"], pending))
+    return Response(data=store.pending_to_response(ctx.fields["name"], pending))
 
 
-async def forget(ctx: HandlerContext, view: StorageView) -> Response:
+async def delete_pending(ctx: HandlerContext, view: StorageView) -> Response:
     """Delete the pending request and its key."""
     name, before = ctx.fields["name"], await store.load(ctx, view)
     if before.pending is None:
         raise NotFound("no version is pending")
-    body = store.shown_pending(name, before.pending)
-    store.leave_pending(view, before)
+    body = store.pending_to_response(name, before.pending)
+    store.discard_pending_hsm_key(view, before)
     if before.versions:
         store.save(view, name, before, store.drop_pending(view, before))
     else:
@@ -223,21 +226,21 @@ async def forget(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=body)
 
 
-def number_of(managed: Managed, text: str) -> int:
+def number_of(managed: ManagedCertificate, text: str) -> int:
     """Resolve a version id, a number or "latest" to a version number. Raise NotFound if it does not exist."""
     return version_ids.number_of(managed.id, managed.versions, managed.latest, text)
 
 
-async def _one(view: StorageView, name: str, managed: Managed, number: int) -> Response:
-    return Response(data=shown(name, managed, number, await rules(view)))
+async def _version_response(view: StorageView, name: str, managed: ManagedCertificate, number: int) -> Response:
+    return Response(data=version_to_response(name, managed, number, await rules(view)))
 
 
-def _encoded(certificates: list[x509.Certificate]) -> tuple[bytes, tuple[bytes, ...]]:
+def _leaf_and_chain(certificates: list[x509.Certificate]) -> tuple[bytes, tuple[bytes, ...]]:
     leaf, *chain = (cert.public_bytes(Encoding.DER) for cert in certificates)
     return leaf, tuple(chain)
 
 
-async def _bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
+async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
     """Return the private key and the certificates in the request's bundle, leaf first.
 
     Raise InvalidArgument if the bundle is invalid.
@@ -266,7 +269,7 @@ async def _bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
     return key, [matching[0], *(cert for cert in certificates if cert is not matching[0])]
 
 
-def _written(name: str, key: bytes, certificates: tuple[bytes, ...], content_type: str) -> str:
+def _encode_bundle(name: str, key: bytes, certificates: tuple[bytes, ...], content_type: str) -> str:
     """Encode certificates and an optional key as PEM, or as base64 of an unencrypted PKCS #12 file."""
     loaded = keys.load(key) if key else None
     if content_type == PEM:

@@ -27,26 +27,35 @@ from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
-from holdfast.engines.pki.managed.certifying import (
-    by_role,
-    requested,
-    signed_by_itself,
+from holdfast.engines.pki.managed.fields import version_to_response
+from holdfast.engines.pki.managed.model import (
+    COMPLETED,
+    IN_PROGRESS,
+    SELF,
+    UNKNOWN,
+    ManagedCertificate,
+    Pending,
+    Policy,
+    Version,
+)
+from holdfast.engines.pki.managed.policy_issuance import (
+    build_policy_csr,
+    self_sign,
+    sign_with_role,
     version_of,
 )
-from holdfast.engines.pki.managed.fields import shown
-from holdfast.engines.pki.managed.model import COMPLETED, IN_PROGRESS, SELF, UNKNOWN, Managed, Pending, Policy, Version
 from holdfast.proto.errors import Conflict, InvalidArgument
 
 T = TypeVar("T")
 
-_SIGNS: Mapping[str, tuple[str, Any]] = {
+_ECDSA_ALGORITHMS: Mapping[str, tuple[str, Any]] = {
     "ecdsa-p256": ("ES256", hashlib.sha256),
     "ecdsa-p384": ("ES384", hashlib.sha384),
     "ecdsa-p521": ("ES512", hashlib.sha512),
 }
 
 
-class Made(msgspec.Struct, frozen=True, kw_only=True):
+class HsmKeyMaterial(msgspec.Struct, frozen=True, kw_only=True):
     """The public key, CSR and self-signed certificate of an HSM key, in DER. `certificate` is b"" if a CA signs."""
 
     public: bytes
@@ -55,35 +64,37 @@ class Made(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def create(
-    hsm: Hsm, ctx: HandlerContext, view: StorageView, before: Managed | None, managed: Managed
+    hsm: Hsm, ctx: HandlerContext, view: StorageView, before: ManagedCertificate | None, managed: ManagedCertificate
 ) -> Response:
     """Create a version, or a pending CSR if an external CA signs. `managed` already has the new policy."""
-    policy, reused = managed.policy, _reused(managed)
+    policy, reused = managed.policy, _reused_key_id(managed)
 
-    async def work(which: bytes) -> Made:
-        return await make(hsm, ctx, managed, reused or which, new=not reused)
+    async def work(which: bytes) -> HsmKeyMaterial:
+        return await prepare_key(hsm, ctx, managed, reused or which, new=not reused)
 
-    async def finish(view: StorageView, after: Managed, which: bytes, made: Made) -> tuple[Managed, dict[str, Any]]:
+    async def finish(
+        view: StorageView, after: ManagedCertificate, which: bytes, made: HsmKeyMaterial
+    ) -> tuple[ManagedCertificate, dict[str, Any]]:
         tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
         attributes: dict[str, Any] = {"issuer": policy.issuer, "tags": tags, "enabled": enabled, "exportable": False}
         pending = Pending(status=COMPLETED, request=made.request, **attributes)
         if policy.issuer == UNKNOWN:
             pending = msgspec.structs.replace(pending, status=IN_PROGRESS, hsm=reused or which)
         else:
-            version = await certified(ctx, view, after, made, reused or which, tags)
+            version = await issue_hsm_version(ctx, view, after, made, reused or which, tags)
             after = after.with_version(msgspec.structs.replace(version, enabled=enabled))
-        store.leave_pending(view, after)
-        return msgspec.structs.replace(after, pending=pending), store.shown_pending(ctx.fields["name"], pending)
+        store.discard_pending_hsm_key(view, after)
+        return msgspec.structs.replace(after, pending=pending), store.pending_to_response(ctx.fields["name"], pending)
 
-    return _kept(hsm, ctx, view, before, managed, work, finish)
+    return _run_in_hsm(hsm, ctx, view, before, managed, work, finish)
 
 
-async def bring(
+async def import_version(
     hsm: Hsm,
     ctx: HandlerContext,
     view: StorageView,
-    before: Managed | None,
-    managed: Managed,
+    before: ManagedCertificate | None,
+    managed: ManagedCertificate,
     version: Version,
     private: bytes,
 ) -> Response:
@@ -93,21 +104,26 @@ async def bring(
     async def work(which: bytes) -> None:
         await hsm.bring(label, which, kind_of(version), private)
 
-    async def finish(view: StorageView, after: Managed, which: bytes, _: None) -> tuple[Managed, dict[str, Any]]:  # noqa: ARG001
+    async def finish(
+        view: StorageView,  # noqa: ARG001
+        after: ManagedCertificate,
+        which: bytes,
+        _: None,
+    ) -> tuple[ManagedCertificate, dict[str, Any]]:
         after = after.with_version(msgspec.structs.replace(version, exportable=False, hsm=which))
-        return after, shown(ctx.fields["name"], after, after.latest, retention)
+        return after, version_to_response(ctx.fields["name"], after, after.latest, retention)
 
-    return _kept(hsm, ctx, view, before, managed, work, finish)
+    return _run_in_hsm(hsm, ctx, view, before, managed, work, finish)
 
 
-def _kept(
+def _run_in_hsm(
     hsm: Hsm,
     ctx: HandlerContext,
     view: StorageView,
-    before: Managed | None,
-    managed: Managed,
+    before: ManagedCertificate | None,
+    managed: ManagedCertificate,
     work: Callable[[bytes], Awaitable[T]],
-    finish: Callable[[StorageView, Managed, bytes, T], Awaitable[tuple[Managed, dict[str, Any]]]],
+    finish: Callable[[StorageView, ManagedCertificate, bytes, T], Awaitable[tuple[ManagedCertificate, dict[str, Any]]]],
 ) -> Response:
     """Return a response whose external side effect runs `work` in the HSM with a new key id, then stores the result.
 
@@ -137,8 +153,13 @@ def _kept(
     return Response(data={}, act=Act(do=do, record=record))
 
 
-async def renewed(
-    hsm: Hsm, planned: dict[str, bytes], ctx: HandlerContext, view: StorageView, before: Managed, tags: dict[str, str]
+async def renew_version(
+    hsm: Hsm,
+    planned: dict[str, bytes],
+    ctx: HandlerContext,
+    view: StorageView,
+    before: ManagedCertificate,
+    tags: dict[str, str],
 ) -> Version | None:
     """Create the next version in two periodic steps.
 
@@ -146,20 +167,22 @@ async def renewed(
     version. Between the steps, `planned` holds the id on this node only, so that no two nodes generate the same key. A
     reused key needs only the second step.
     """
-    label, reused = label_of(before.id), _reused(before)
+    label, reused = label_of(before.id), _reused_key_id(before)
     key_id = reused or planned.pop(label, b"")
     leftover = f"{label}:{key_id.hex()}"
     if not reused and (not key_id or await view.get(f"{LEFTOVER}/{leftover}") is None):
         planned[label] = key_id = ctx.random_bytes(ID_BYTES)
         mark_for_destruction(view, f"{label}:{key_id.hex()}", int(ctx.now.timestamp()) + TAKEN_S)
         return None
-    material = await make(hsm, ctx, before, key_id, new=not reused)
-    version = await certified(ctx, view, before, material, key_id, tags)
+    material = await prepare_key(hsm, ctx, before, key_id, new=not reused)
+    version = await issue_hsm_version(ctx, view, before, material, key_id, tags)
     view.delete(f"{LEFTOVER}/{leftover}")
     return version
 
 
-async def make(hsm: Hsm, ctx: HandlerContext, managed: Managed, which: bytes, *, new: bool) -> Made:
+async def prepare_key(
+    hsm: Hsm, ctx: HandlerContext, managed: ManagedCertificate, which: bytes, *, new: bool
+) -> HsmKeyMaterial:
     """Sign a CSR, and a self-signed certificate if the policy requires it. Generate the key first if `new` is set."""
     policy, label = managed.policy, label_of(managed.id)
     kind = _kind(policy) if new else kind_of(managed.versions[managed.latest])
@@ -167,34 +190,39 @@ async def make(hsm: Hsm, ctx: HandlerContext, managed: Managed, which: bytes, *,
         public = await public_of_new(hsm, label, which, kind)
     else:
         public = keys.public_der(_certificate(managed.versions[managed.latest]).public_key())
-    algorithm, hash_function = _SIGNS.get(kind, ("RS256", hashlib.sha256))
+    algorithm, hash_function = _ECDSA_ALGORITHMS.get(kind, ("RS256", hashlib.sha256))
 
     async def sign(data: bytes) -> bytes:
         signature = await hsm.use(label, which, kind, "sign", algorithm, hash_function(data).digest())
-        return from_jws(signature) if kind in _SIGNS else signature
+        return from_jws(signature) if kind in _ECDSA_ALGORITHMS else signature
 
-    request = await remote_keys.signed(partial(requested, policy, b""), public, sign)
+    request = await remote_keys.signed(partial(build_policy_csr, policy, b""), public, sign)
     certificate = b""
     if policy.issuer == SELF:
         arguments = policy, int(ctx.now.timestamp()), records.new_serial(ctx), b""
-        certificate = await remote_keys.signed(partial(signed_by_itself, *arguments), public, sign)
-    return Made(public=public, request=request, certificate=certificate)
+        certificate = await remote_keys.signed(partial(self_sign, *arguments), public, sign)
+    return HsmKeyMaterial(public=public, request=request, certificate=certificate)
 
 
-async def certified(
-    ctx: HandlerContext, view: StorageView, managed: Managed, made: Made, which: bytes, tags: dict[str, str]
+async def issue_hsm_version(
+    ctx: HandlerContext,
+    view: StorageView,
+    managed: ManagedCertificate,
+    made: HsmKeyMaterial,
+    which: bytes,
+    tags: dict[str, str],
 ) -> Version:
     """Return the version for an HSM key, self-signed or signed by the previously authorized role."""
     if made.certificate:
         version = version_of(ctx, made.certificate, (), tags)
     else:
-        version = await by_role(ctx, view, managed, made.public, tags)
+        version = await sign_with_role(ctx, view, managed, made.public, tags)
     return msgspec.structs.replace(version, exportable=False, hsm=which)
 
 
 def kind_of(version: Version) -> str:
     """Return the type of a version's key, as the transit engine names it."""
-    kind, bits = keys.kind_of(_certificate(version).public_key())
+    kind, bits = keys.type_and_bits(_certificate(version).public_key())
     return {"rsa": f"rsa-{bits}", "ec": f"ecdsa-p{bits}"}.get(kind, kind)
 
 
@@ -203,12 +231,12 @@ def _certificate(version: Version) -> x509.Certificate:
 
 
 def _kind(policy: Policy) -> str:
-    bits = keys.bits_of(policy.key_type, policy.key_bits)
+    bits = keys.resolve_key_bits(policy.key_type, policy.key_bits)
     if bits == 224:
         raise InvalidArgument("an EC key in the HSM must have 256, 384 or 521 bits", field="key_bits")
     return f"rsa-{bits}" if policy.key_type == "rsa" else f"ecdsa-p{bits}"
 
 
-def _reused(managed: Managed) -> bytes:
+def _reused_key_id(managed: ManagedCertificate) -> bytes:
     """Return the id of the HSM key that the next version reuses, or b"" if it needs a new key."""
     return managed.versions[managed.latest].hsm if managed.policy.reuse_key and managed.latest else b""

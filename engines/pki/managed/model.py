@@ -1,6 +1,6 @@
 """The stored records of managed certificates. No I/O.
 
-managed/<name>             a certificate and its versions (`Managed`)
+managed/<name>             a certificate and its versions (`ManagedCertificate`)
 managed-keys/<id>/<n>      the private key of version n; 0 is the pending version
 managed-due/<hour>/<name>  marks a certificate for renewal or purging in that hour since the Unix epoch
 managed-issuers/<name>     an issuer name that policies can use (`NamedIssuer`)
@@ -24,7 +24,7 @@ PEM, PKCS12 = "application/x-pem-file", "application/x-pkcs12"
 IN_PROGRESS, COMPLETED, CANCELLED = "inProgress", "completed", "cancelled"
 
 RENEWED_AT_PERCENT = 80
-AGAIN = timedelta(hours=1)
+RETRY_DELAY = timedelta(hours=1)
 """The delay before a failed renewal is retried."""
 
 
@@ -92,7 +92,7 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     hsm: bytes = b""
 
 
-class Managed(Record, frozen=True, kw_only=True, omit_defaults=True):
+class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     """A managed certificate with its policy and versions.
 
     id: identifies the certificate in the storage paths of its keys.
@@ -116,14 +116,14 @@ class Managed(Record, frozen=True, kw_only=True, omit_defaults=True):
     purged: datetime | None = None
     protected: bool = False
 
-    def with_version(self, version: Version) -> Managed:
+    def with_version(self, version: Version) -> ManagedCertificate:
         """Return a copy with `version` added as the latest version."""
         number = self.latest + 1
         return msgspec.structs.replace(
             self, latest=number, versions={**self.versions, number: version}, failed="", again_at=None
         )
 
-    def with_policy(self, policy: Policy) -> Managed:
+    def with_policy(self, policy: Policy) -> ManagedCertificate:
         """Return a copy with a new policy. Non-exportable keys remain non-exportable."""
         changed = msgspec.structs.replace(self, policy=policy, failed="", again_at=None)
         if self.policy.exportable:

@@ -10,7 +10,9 @@ from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
 from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.names import PAGING, Limit
-from holdfast.engines.pki.managed import handlers, key_use, recovery, register, store
+from holdfast.engines.pki.managed import contacts_and_issuers as register
+from holdfast.engines.pki.managed import handlers, recovery, store
+from holdfast.engines.pki.managed import key_operations as key_use
 from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, POLICY, PRIVATE, VERSION
 
 _CAPTURES = {
@@ -50,7 +52,9 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "certificates",
             "The managed certificates.",
-            list=OperationSpec(handlers.listed, "List the managed certificates, each with its latest version.", _LIST),
+            list=OperationSpec(
+                handlers.list_certificates, "List the managed certificates, each with its latest version.", _LIST
+            ),
         ),
         _path(
             "certificates/{name}",
@@ -75,7 +79,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "keys/{name}",
             "The key of a managed certificate.",
-            list=OperationSpec(key_use.listed, "List the versions.", _LIST_VERSIONS),
+            list=OperationSpec(key_use.list_key_versions, "List the versions.", _LIST_VERSIONS),
         ),
         _path(
             "keys/{name}/{version}",
@@ -104,7 +108,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
             "The latest request to create a version.",
             read=OperationSpec(handlers.read_pending, "Read the pending request and its CSR."),
             update=OperationSpec(handlers.cancel, "Cancel the pending request."),
-            delete=OperationSpec(handlers.forget, "Delete the pending request."),
+            delete=OperationSpec(handlers.delete_pending, "Delete the pending request."),
         ),
         _path(
             "merge/{name}",
@@ -114,7 +118,9 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "import/{name}",
             "Imports a certificate with its private key.",
-            update=OperationSpec(partial(handlers.bring, hsm), "Import the certificate as a new version.", IMPORT),
+            update=OperationSpec(
+                partial(handlers.import_certificate, hsm), "Import the certificate as a new version.", IMPORT
+            ),
         ),
         _path(
             "deleted/{name}",

@@ -15,11 +15,11 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
 )
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki.managed import store
-from holdfast.engines.pki.managed.fields import shown
-from holdfast.engines.pki.managed.model import Managed
+from holdfast.engines.pki.managed.fields import version_to_response
+from holdfast.engines.pki.managed.model import ManagedCertificate
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
-_SEALED_UNDER = "backup-key"
+_BACKUP_KEY_PATH = "backup-key"
 _KIND = "certificate"
 
 RESTORE = {
@@ -31,7 +31,7 @@ RESTORE = {
 
 class _Backup(msgspec.Struct, frozen=True, kw_only=True):
     name: str
-    managed: Managed
+    managed: ManagedCertificate
     keys: dict[int, bytes]
 
     def __repr__(self) -> str:
@@ -47,13 +47,13 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
         before, deleted=ctx.now, purged=retention.purged(ctx.now), protected=retention.purge_protection
     )
     store.save(view, name, before, deleted)
-    return Response(data=shown(name, deleted, deleted.latest, retention))
+    return Response(data=version_to_response(name, deleted, deleted.latest, retention))
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a soft-deleted certificate."""
     deleted = await _load(ctx, view)
-    return Response(data=shown(ctx.fields["name"], deleted, deleted.latest, await rules(view)))
+    return Response(data=version_to_response(ctx.fields["name"], deleted, deleted.latest, await rules(view)))
 
 
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
@@ -61,7 +61,7 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
     name, before = ctx.fields["name"], await _load(ctx, view)
     managed = msgspec.structs.replace(before, deleted=None, purged=None, protected=False)
     store.save(view, name, before, managed)
-    return Response(data=shown(name, managed, managed.latest, await rules(view)))
+    return Response(data=version_to_response(name, managed, managed.latest, await rules(view)))
 
 
 async def purge(ctx: HandlerContext, view: StorageView) -> Response:
@@ -82,13 +82,13 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     content = msgspec.msgpack.encode(
         _Backup(name=name, managed=msgspec.structs.replace(managed, pending=None), keys=private_keys)
     )
-    backup = await encrypt_backup(ctx, view, _SEALED_UNDER, _KIND, content)
+    backup = await encrypt_backup(ctx, view, _BACKUP_KEY_PATH, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     """Restore a certificate from a backup, with its original name and version ids."""
-    content = await decrypt_backup(view, _SEALED_UNDER, _KIND, ctx.data["backup"])
+    content = await decrypt_backup(view, _BACKUP_KEY_PATH, _KIND, ctx.data["backup"])
     try:
         backup = msgspec.msgpack.decode(content, type=_Backup)
     except MALFORMED:
@@ -105,10 +105,10 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     for number, private in backup.keys.items():
         store.save_key(view, backup.managed, number, private, backup.managed.policy.key_type)
     store.save(view, backup.name, None, backup.managed)
-    return Response(data=shown(backup.name, backup.managed, backup.managed.latest, await rules(view)))
+    return Response(data=version_to_response(backup.name, backup.managed, backup.managed.latest, await rules(view)))
 
 
-async def _load(ctx: HandlerContext, view: StorageView) -> Managed:
+async def _load(ctx: HandlerContext, view: StorageView) -> ManagedCertificate:
     managed = await store.find(view, ctx.fields["name"])
     if managed is None or managed.deleted is None:
         raise NotFound("no deleted certificate with this name exists")

@@ -10,14 +10,14 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki.managed import hsm_keys, store
-from holdfast.engines.pki.managed.certifying import certified, new_key
-from holdfast.engines.pki.managed.model import AGAIN, Managed
+from holdfast.engines.pki.managed.model import RETRY_DELAY, ManagedCertificate
+from holdfast.engines.pki.managed.policy_issuance import issue_version, new_key
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable, Unimplemented
 
 log = structlog.stdlib.get_logger(__name__)
 
 
-async def piece(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView) -> bool:
+async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView) -> bool:
     """Renew or purge one certificate that is due, and return whether there was one.
 
     Handling one certificate per transaction keeps write conflicts rare. `hsm_keys.renewed` describes `planned`.
@@ -37,7 +37,12 @@ async def piece(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, v
 
 
 async def _renew(
-    hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView, name: str, before: Managed
+    hsm: Hsm,
+    planned: dict[str, bytes],
+    context: PeriodicContext,
+    view: StorageView,
+    name: str,
+    before: ManagedCertificate,
 ) -> None:
     ctx = HandlerContext(
         operation=Operation.UPDATE,
@@ -54,13 +59,13 @@ async def _renew(
     try:
         exportable = False
         if policy.hsm:
-            version = await hsm_keys.renewed(hsm, planned, ctx, view, before, current.tags)
+            version = await hsm_keys.renew_version(hsm, planned, ctx, view, before, current.tags)
             if version is None:
                 return
         else:
             reused = await store.key_of(view, before, before.latest) if policy.reuse_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
-            version = await certified(ctx, view, before, private, current.tags)
+            version = await issue_version(ctx, view, before, private, current.tags)
         if version.ends <= current.ends:
             raise FailedPrecondition(
                 "a renewed certificate would not expire later than the current one: renew the issuer"
@@ -68,7 +73,7 @@ async def _renew(
         managed = before.with_version(msgspec.structs.replace(version, exportable=exportable))
     except (InvalidArgument, FailedPrecondition, Unavailable, Unimplemented) as error:
         log.warning("certificate_renewal_failed", problem=error.reason)
-        failed = msgspec.structs.replace(before, failed=error.message, again_at=context.now + AGAIN)
+        failed = msgspec.structs.replace(before, failed=error.message, again_at=context.now + RETRY_DELAY)
         store.save(view, name, before, failed)
         return
     if private:

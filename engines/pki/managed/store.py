@@ -8,8 +8,9 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
-from holdfast.engines.pki import forms, records
-from holdfast.engines.pki.managed.model import Managed, Pending, Policy
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import records
+from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Policy
 from holdfast.engines.pki.records import Key
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
 
@@ -20,12 +21,12 @@ DISABLED = {"kind": "version_disabled"}
 """Error details by which a gateway identifies these errors."""
 
 
-async def find(view: StorageView, name: str) -> Managed | None:
+async def find(view: StorageView, name: str) -> ManagedCertificate | None:
     """Return a certificate, even if it is soft-deleted, or None."""
-    return await records.find(view, f"{FOLDER}/{name}", Managed)
+    return await records.find(view, f"{FOLDER}/{name}", ManagedCertificate)
 
 
-async def load(ctx: HandlerContext, view: StorageView) -> Managed:
+async def load(ctx: HandlerContext, view: StorageView) -> ManagedCertificate:
     """Return the certificate in the request's path. Raise NotFound if it is missing or soft-deleted."""
     managed = await find(view, ctx.fields["name"])
     if managed is None or managed.deleted is not None or not (managed.versions or managed.pending):
@@ -33,7 +34,7 @@ async def load(ctx: HandlerContext, view: StorageView) -> Managed:
     return managed
 
 
-async def load_to_make(ctx: HandlerContext, view: StorageView) -> Managed | None:
+async def load_for_create(ctx: HandlerContext, view: StorageView) -> ManagedCertificate | None:
     """Return the certificate to add a version to, or None. Raise AlreadyExists if it is soft-deleted."""
     managed = await find(view, ctx.fields["name"])
     if managed is not None and managed.deleted is not None:
@@ -41,18 +42,18 @@ async def load_to_make(ctx: HandlerContext, view: StorageView) -> Managed | None
     return managed
 
 
-def save(view: StorageView, name: str, before: Managed | None, after: Managed) -> None:
+def save(view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate) -> None:
     """Store a changed certificate, and reschedule its renewal or purge."""
     records.save(view, f"{FOLDER}/{name}", after)
     _schedule(view, name, before, after)
 
 
-def save_key(view: StorageView, managed: Managed, number: int, private: bytes, kind: str) -> None:
+def save_key(view: StorageView, managed: ManagedCertificate, number: int, private: bytes, kind: str) -> None:
     """Store the private key of a version. Number 0 is the pending version."""
     records.save(view, f"{KEYS}/{managed.id}/{number}", Key(private=private, type=kind))
 
 
-async def key_of(view: StorageView, managed: Managed, number: int) -> bytes:
+async def key_of(view: StorageView, managed: ManagedCertificate, number: int) -> bytes:
     """Return a version's PKCS #8 key. Raise NotFound if it is missing, or FailedPrecondition if it is in the HSM."""
     if number in managed.versions and managed.versions[number].hsm:
         raise FailedPrecondition("the certificate's key is in the HSM and cannot be exported")
@@ -62,34 +63,36 @@ async def key_of(view: StorageView, managed: Managed, number: int) -> bytes:
     return key.private
 
 
-def with_policy(ctx: HandlerContext, before: Managed | None, policy: Policy, role: str = "") -> Managed:
+def with_policy(
+    ctx: HandlerContext, before: ManagedCertificate | None, policy: Policy, role: str = ""
+) -> ManagedCertificate:
     """Return `before` with a new policy and authorized role, or a new certificate if `before` is None."""
     longest_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
     if before is None:
-        return Managed(id=ctx.random_bytes(16).hex(), policy=policy, role=role, longest_s=longest_s)
+        return ManagedCertificate(id=ctx.random_bytes(16).hex(), policy=policy, role=role, longest_s=longest_s)
     return msgspec.structs.replace(before.with_policy(policy), role=role, longest_s=longest_s)
 
 
-def shown_pending(name: str, pending: Pending) -> dict[str, str]:
+def pending_to_response(name: str, pending: Pending) -> dict[str, str]:
     """Return the response fields of a pending request."""
     csr = forms.pem(pending.request, "CERTIFICATE REQUEST")
     return {"name": name, "status": pending.status, "csr": csr, "issuer": pending.issuer}
 
 
-def leave_pending(view: StorageView, managed: Managed) -> None:
+def discard_pending_hsm_key(view: StorageView, managed: ManagedCertificate) -> None:
     """Schedule the HSM key of an abandoned pending request for destruction, unless a version uses it."""
     key_id = managed.pending.hsm if managed.pending else b""
     if key_id and all(version.hsm != key_id for version in managed.versions.values()):
         mark_for_destruction(view, f"{label_of(managed.id)}:{key_id.hex()}")
 
 
-def drop_pending(view: StorageView, managed: Managed) -> Managed:
+def drop_pending(view: StorageView, managed: ManagedCertificate) -> ManagedCertificate:
     """Delete the stored pending key, and return the certificate without its pending request."""
     view.delete(f"{KEYS}/{managed.id}/0")
     return msgspec.structs.replace(managed, pending=None)
 
 
-def remove(view: StorageView, name: str, managed: Managed) -> None:
+def remove(view: StorageView, name: str, managed: ManagedCertificate) -> None:
     """Permanently delete a certificate and its keys."""
     view.delete(f"{FOLDER}/{name}")
     for number in (0, *managed.versions):
@@ -104,7 +107,9 @@ def hour_of(moment: datetime) -> int:
     return int(moment.timestamp()) // 3600
 
 
-def _schedule(view: StorageView, name: str, before: Managed | None, after: Managed | None) -> None:
+def _schedule(
+    view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate | None
+) -> None:
     old_hour, new_hour = (managed and managed.due and hour_of(managed.due) for managed in (before, after))
     if old_hour == new_hour:
         return

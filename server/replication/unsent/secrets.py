@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from holdfast.core.plugin import StorageView
 from holdfast.engines.kv import records
 from holdfast.engines.kv.contents import Content, Form
-from holdfast.engines.kv.plain import decode_plain, is_plain
 from holdfast.engines.kv.secret import MountSettings, Secret
+from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan
 from holdfast.server.replication.unsent.retained import Retained
@@ -39,7 +39,7 @@ class RetainedSecret:
     @property
     def metadata(self) -> Secret | None:
         """None if the secret was deleted."""
-        return records.secret_of(self.record)
+        return records.decode_secret(self.record)
 
     @property
     def revision(self) -> int:
@@ -49,8 +49,8 @@ class RetainedSecret:
     def body(self, secret: Secret, number: int) -> bytes | None:
         """The data of a version; None if it was not retained."""
         if secret.id:
-            return self.retained.value(self.mount + records.body_of(secret, number))
-        return decode_plain(self.record or b"").data
+            return self.retained.value(self.mount + records.version_data_key(secret, number))
+        return decode_unversioned(self.record or b"").data
 
     def read(self) -> dict[str, Any]:
         """The newest version. Raises NotFound and FailedPrecondition."""
@@ -72,7 +72,7 @@ class RetainedSecret:
         present_record = await view.get(META + self.name)
         if record == present_record:
             return None
-        present = records.secret_of(present_record)
+        present = records.decode_secret(present_record)
         changed = present is not None and self._changed_at_primary(present, ours)
         plan = Plan("delete" if ours is None else "write", conflict=CHANGED_AT_PRIMARY if changed else "")
         if ours is None or record is None:
@@ -123,10 +123,10 @@ class RetainedSecret:
         """Add our versions after the primary's, and take over our deletions and settings. Returns whether that changes
         anything."""
         secret_id = ours.id or hashlib.blake2b(self.record or b"", digest_size=records.SECRET_ID_BYTES).hexdigest()
-        before = records.secret_of(record) or Secret(id=secret_id, created=ours.created, updated=ours.created)
-        if record is not None and is_plain(record):
+        before = records.decode_secret(record) or Secret(id=secret_id, created=ours.created, updated=ours.created)
+        if record is not None and is_unversioned(record):
             before = replace(before, id=secret_id)
-            plan.put(records.body_of(before, 1), decode_plain(record).data)
+            plan.put(records.version_data_key(before, 1), decode_unversioned(record).data)
         merged, dropped = before, list[int]()
         numbers = {version.created: number for number, version in before.versions.items()}
         newest_common = max((n for n, version in ours.versions.items() if version.created in numbers), default=0)
@@ -139,7 +139,7 @@ class RetainedSecret:
                     merged = merged.with_deleted([same], now)
             elif number > newest_common and not version.destroyed and (body := self.body(ours, number)) is not None:
                 merged, pruned = merged.with_version(merged.newest + 1, version, settings)
-                plan.put(records.body_of(merged, merged.newest), body)
+                plan.put(records.version_data_key(merged, merged.newest), body)
                 dropped += pruned
         if ours.id:
             merged = merged.with_deletion(ours.deleted, ours.purged).with_settings(
@@ -152,12 +152,12 @@ class RetainedSecret:
         if merged == before or not (merged.versions or record):
             return False
         if merged.purged is not None:
-            plan.put(records.purge_record(merged, merged.purged), self.name.encode())
+            plan.put(records.purge_index_key(merged, merged.purged), self.name.encode())
         plan.put(META + self.name, replace(merged, changed=now).encode())
         for path in set(_dependencies(before)) - set(_dependencies(merged)):
             plan.delete(path)
         for number in dropped:
-            plan.delete(records.body_of(merged, number))
+            plan.delete(records.version_data_key(merged, number))
         return True
 
 
@@ -175,11 +175,11 @@ def _modified(secret: Secret) -> datetime:
 
 def _dependencies(secret: Secret) -> Sequence[str]:
     """The records that a versioned secret's metadata refers to."""
-    paths = [records.body_of(secret, number) for number in secret.stored_versions()]
+    paths = [records.version_data_key(secret, number) for number in secret.stored_versions()]
     if secret.guarded:
         paths.append(f"policy/{secret.id}")
     if secret.rotates:
         paths.append(f"rotation/{secret.id}")
     if secret.purged is not None:
-        paths.append(records.purge_record(secret, secret.purged))
+        paths.append(records.purge_index_key(secret, secret.purged))
     return paths

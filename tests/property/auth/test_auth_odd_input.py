@@ -55,7 +55,7 @@ FIELDS = ("instanceId", "accountId", "region", "imageId", "pendingTime")
 @given(st.binary(), st.text() | st.binary().map(encoded))
 def test_a_document_with_a_wrong_signature_is_refused(text: bytes, signature: str) -> None:
     with pytest.raises(LoginRejected, match=r"signature|verifies the"):
-        documents.verified({"pkcs7": "", "identity": encoded(text), "signature": signature}, [SIGNER_PEM])
+        documents.verify_document({"pkcs7": "", "identity": encoded(text), "signature": signature}, [SIGNER_PEM])
 
 
 @given(JSON | st.binary() | st.fixed_dictionaries(dict.fromkeys(FIELDS, st.text() | JSON)))
@@ -65,10 +65,10 @@ def test_a_signed_document_is_read_if_it_has_every_field_and_refused_otherwise(c
     signature = SIGNER.sign(text, padding.PKCS1v15(), hashes.SHA256())
     data = {"pkcs7": "", "identity": encoded(text), "signature": encoded(signature)}
     if isinstance(content, dict) and all(isinstance(content.get(name), str) for name in FIELDS):
-        assert documents.verified(data, [SIGNER_PEM]).instance_id == content["instanceId"]
+        assert documents.verify_document(data, [SIGNER_PEM]).instance_id == content["instanceId"]
     else:
         with pytest.raises(LoginRejected, match=r"^the identity document is malformed"):
-            documents.verified(data, [SIGNER_PEM])
+            documents.verify_document(data, [SIGNER_PEM])
 
 
 PARTS = st.recursive(
@@ -95,7 +95,7 @@ def test_a_keytab_is_refused_or_read(keytab: bytes) -> None:
 @given(st.binary() | st.binary().map(lambda rest: b"\x30" + rest))
 def test_a_list_of_revoked_certificates_is_refused_or_read(given_: bytes) -> None:
     with contextlib.suppress(InvalidArgument):
-        revocation.parsed(given_)
+        revocation.parse_crl(given_)
 
 
 @given(st.integers(0, 2000), st.integers(0, 255))

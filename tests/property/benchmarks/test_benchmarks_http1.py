@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
-from holdfast.benchmarks.wire.contract import Answer, Call
+from holdfast.benchmarks.wire.contract import Call, WireResponse
 from holdfast.benchmarks.wire.http1 import Http1Connection
 
 CALL = Call(b"/v1/x", ((b"x-vault-token", b"t"),), b"", lambda _: "", method=b"GET")
@@ -37,11 +37,11 @@ def test_an_answer_comes_whole_and_once(body: bytes, chunks: int, cuts: list[int
             answer = told(body, chunks)
             sender = Thread(target=_send, args=(peer, answer, cuts))
             sender.start()
-            answers: list[tuple[int, Answer]] = []
+            answers: list[tuple[int, WireResponse]] = []
             while not answers:
                 answers += connection.receive()
             sender.join()
-            assert answers == [(number, Answer("", body))]
+            assert answers == [(number, WireResponse("", body))]
         connection.close()
 
 

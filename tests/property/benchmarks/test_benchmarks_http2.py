@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
-from holdfast.benchmarks.wire.contract import Answer, Call
+from holdfast.benchmarks.wire.contract import Call, WireResponse
 from holdfast.benchmarks.wire.http2 import Http2Connection
 
 CALL = Call(b"/holdfast.v1.KvService/Get", ((b"x-holdfast-token", b"t"),), b"body", lambda _: "")
@@ -50,8 +50,8 @@ def read_frames(
     return frames
 
 
-def received(connection: Http2Connection, count: int) -> list[tuple[int, Answer]]:
-    answers: list[tuple[int, Answer]] = []
+def received(connection: Http2Connection, count: int) -> list[tuple[int, WireResponse]]:
+    answers: list[tuple[int, WireResponse]] = []
     while len(answers) < count:
         answers += connection.receive()
     return answers
@@ -79,7 +79,7 @@ def test_a_grpc_answer_comes_whole_with_its_status(parts: list[bytes], status: i
         answers = received(connection, 2)
         sender.join()
     failure = f"gRPC status {status}: no luck" if status else ""
-    assert answers == [(number, Answer(failure, b"".join(parts), status == 14)) for number in numbers]
+    assert answers == [(number, WireResponse(failure, b"".join(parts), status == 14)) for number in numbers]
 
 
 def test_no_more_is_sent_than_the_server_has_room_for() -> None:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.examples import examples
 from support.wgl import Kind, Operation, linearizable
 
-from holdfast.chaos.checkers.versioned_register import Act, Known, Step, refute
+from holdfast.chaos.checkers.versioned_register import OperationKind, OperationOutcome, Step, refute
 
 times = st.integers(0, 12)
 
@@ -18,15 +18,21 @@ def histories(draw: st.DrawFn) -> list[Step]:
     """Up to six operations whose answers are near enough to the truth that about half of the histories can be."""
     steps: list[Step] = []
     for index in range(draw(st.integers(1, 6))):
-        act = draw(st.sampled_from(Act))
-        known = Known.DONE if act is Act.READ else draw(st.sampled_from([Known.DONE, Known.DONE, Known.UNKNOWN]))
+        act = draw(st.sampled_from(OperationKind))
+        known = (
+            OperationOutcome.DONE
+            if act is OperationKind.READ
+            else draw(st.sampled_from([OperationOutcome.DONE, OperationOutcome.DONE, OperationOutcome.UNKNOWN]))
+        )
         called = draw(times)
-        returned = math.inf if known is Known.UNKNOWN else called + draw(times)
-        version = draw(st.integers(0 if act is Act.READ else 1, 4)) if known is Known.DONE else 0
+        returned = math.inf if known is OperationOutcome.UNKNOWN else called + draw(times)
+        version = draw(st.integers(0 if act is OperationKind.READ else 1, 4)) if known is OperationOutcome.DONE else 0
         value: object = f"w{index}"
-        if act is Act.READ:
+        if act is OperationKind.READ:
             value = None if version == 0 else f"w{draw(st.integers(0, 5))}"
-        expected = version - 1 if act is Act.CAS and known is Known.DONE else draw(st.integers(0, 3))
+        expected = (
+            version - 1 if act is OperationKind.CAS and known is OperationOutcome.DONE else draw(st.integers(0, 3))
+        )
         steps.append(Step(index, act, known, called, returned, version, value, expected))
     return steps
 
@@ -36,10 +42,10 @@ def searched(steps: Sequence[Step]) -> bool:
     one of each version that it may have made."""
     operations: list[Operation] = []
     for step in steps:
-        if step.act is Act.READ:
+        if step.act is OperationKind.READ:
             seen = (step.version, step.value)
             operations.append(Operation(Kind.READ, step.called, step.returned, seen=seen))
-    return _searched([step for step in steps if step.act is not Act.READ], operations)
+    return _searched([step for step in steps if step.act is not OperationKind.READ], operations)
 
 
 def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
@@ -47,10 +53,10 @@ def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
     if not writes:
         return linearizable(operations, initial=(0, None))
     step, *others = writes
-    if step.known is Known.DONE:
-        versions = [step.version] if step.act is Act.WRITE or step.version == step.expected + 1 else []
+    if step.known is OperationOutcome.DONE:
+        versions = [step.version] if step.act is OperationKind.WRITE or step.version == step.expected + 1 else []
     else:
-        versions = [step.expected + 1] if step.act is Act.CAS else list(range(1, 8))
+        versions = [step.expected + 1] if step.act is OperationKind.CAS else list(range(1, 8))
     values = [None, *(f"w{n}" for n in range(6))]
     for version in versions:
         for before in values:
@@ -61,14 +67,14 @@ def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
             )
             if _searched(others, [*operations, update]):
                 return True
-    return step.known is Known.UNKNOWN and _searched(others, operations)
+    return step.known is OperationOutcome.UNKNOWN and _searched(others, operations)
 
 
 @settings(max_examples=examples(400))
 @given(histories())
 def test_both_checks_give_one_verdict(steps: list[Step]) -> None:
-    small = [step for step in steps if step.act is not Act.READ][:3]
-    chosen = [step for step in steps if step.act is Act.READ or step in small]
+    small = [step for step in steps if step.act is not OperationKind.READ][:3]
+    chosen = [step for step in steps if step.act is OperationKind.READ or step in small]
     assert (refute(chosen) is None) == searched(chosen)
 
 
@@ -82,20 +88,20 @@ def test_what_a_real_register_did_is_never_refuted(seed: int, count: int) -> Non
     for index in range(count):
         clock += 1
         called, returned = clock - chance.random() * 5, clock + chance.random() * 5
-        act, lost = chance.choice(list(Act)), chance.random() < 0.2
+        act, lost = chance.choice(list(OperationKind)), chance.random() < 0.2
         expected = max(0, version - chance.randrange(2))
-        happened = act is Act.WRITE or (act is Act.CAS and expected == version)
-        if act is Act.READ:
-            steps.append(Step(index, act, Known.DONE, called, returned, version, value))
+        happened = act is OperationKind.WRITE or (act is OperationKind.CAS and expected == version)
+        if act is OperationKind.READ:
+            steps.append(Step(index, act, OperationOutcome.DONE, called, returned, version, value))
             continue
         if happened and not (lost and chance.random() < 0.5):
             version, value = version + 1, f"w{index}"
-            done = Known.UNKNOWN if lost else Known.DONE
+            done = OperationOutcome.UNKNOWN if lost else OperationOutcome.DONE
         else:
-            done = Known.UNKNOWN if lost else Known.NOT_DONE
-            if not lost and act is Act.WRITE:
+            done = OperationOutcome.UNKNOWN if lost else OperationOutcome.NOT_DONE
+            if not lost and act is OperationKind.WRITE:
                 continue
-        told = version if done is Known.DONE else 0
-        returned = math.inf if done is Known.UNKNOWN else returned
+        told = version if done is OperationOutcome.DONE else 0
+        returned = math.inf if done is OperationOutcome.UNKNOWN else returned
         steps.append(Step(index, act, done, called, returned, told, f"w{index}", expected))
     assert refute(steps) is None

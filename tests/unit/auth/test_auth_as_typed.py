@@ -51,7 +51,7 @@ async def test_a_password_is_the_same_on_every_keyboard() -> None:
 
 async def test_an_account_of_aws_is_the_one_that_its_console_shows(monkeypatch: pytest.MonkeyPatch) -> None:
     document = documents.Document("i-1", "123456789012", "eu-west-1", "ami-1", "2027-01-01T00:00:00Z")
-    monkeypatch.setattr(documents, "verified", lambda *_: document)
+    monkeypatch.setattr(documents, "verify_document", lambda *_: document)
     monkeypatch.setattr(api, "instance", lambda *_: api.Instance("i-1", "123456789012", "ami-1", "", "", ""))
     node = await node_with(AwsMethod())
     client = {"endpoint": "http://127.0.0.1:1", "access_key": "x", "secret_key": "x"}

@@ -55,7 +55,7 @@ async def test_a_role_of_kubernetes_that_leaves_an_account_out_renews_none_of_it
 
 
 async def test_who_has_a_name_in_another_realm_is_another(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kerberos, "judged", lambda *_: TicketVerification(who="ada@EXAMPLE.COM", known_by="t-1"))
+    monkeypatch.setattr(kerberos, "verify_ticket", lambda *_: TicketVerification(who="ada@EXAMPLE.COM", known_by="t-1"))
     node = await CoreNode(methods=[KerberosMethod()]).bootstrap()
     await node.ask("update", "sys/auth/kerberos", {"type": "kerberos"})
     config = {"keytab": KEYTAB, "service_account": "HTTP/vault.example.com"}
@@ -145,7 +145,7 @@ async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pyt
 async def test_an_instance_that_does_not_run_renews_no_token(monkeypatch: pytest.MonkeyPatch) -> None:
     runs = api.Instance("i-1", "123456789012", "ami-1", "vpc-1", "subnet-1", "")
     document = documents.Document("i-1", "123456789012", "eu-west-1", "ami-1", "2027-01-01T00:00:00Z")
-    monkeypatch.setattr(documents, "verified", lambda *_: document)
+    monkeypatch.setattr(documents, "verify_document", lambda *_: document)
     monkeypatch.setattr(api, "instance", lambda *_: runs)
     node = await node_with(AwsMethod())
     client = {"endpoint": "http://127.0.0.1:1", "access_key": "x", "secret_key": "x"}

@@ -28,7 +28,7 @@ class Machine:
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     found = Machine()
     document = documents.Document("i-1", ACCOUNT, "eu-west-1", "ami-1", "2027-01-01T00:00:00Z")
-    monkeypatch.setattr(documents, "verified", lambda *_: document)
+    monkeypatch.setattr(documents, "verify_document", lambda *_: document)
     monkeypatch.setattr(api, "instance", lambda *_: found.shown)
     return found
 

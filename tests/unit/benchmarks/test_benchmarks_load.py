@@ -8,17 +8,17 @@ from itertools import repeat
 
 import pytest
 
-from holdfast.benchmarks.load import closed, opened
-from holdfast.benchmarks.wire.contract import WRONG, Answer, Call, ConnectionLost
+from holdfast.benchmarks.load import run_closed_loop, run_open_loop
+from holdfast.benchmarks.wire.contract import WRONG, Call, ConnectionLost, WireResponse
 
 CALL = Call(b"/get", (), b"", lambda body: "" if body == b"right" else WRONG)
-RIGHT = Answer("", b"right")
+RIGHT = WireResponse("", b"right")
 
 
 class Echo:
     """A connection whose answers a test decides, in the order of the requests. An answer of None: it is lost."""
 
-    def __init__(self, answer: Callable[[int], Answer | None]) -> None:
+    def __init__(self, answer: Callable[[int], WireResponse | None]) -> None:
         self.at_once_max = 100
         self.sent = 0
         self._answer = answer
@@ -40,7 +40,7 @@ class Echo:
     def flush(self) -> bool:
         return True
 
-    def receive(self) -> list[tuple[int, Answer]]:
+    def receive(self) -> list[tuple[int, WireResponse]]:
         self._here.recv(4096)
         waiting, self._waiting = self._waiting, []
         answers = [(number, self._answer(number)) for number in waiting]
@@ -54,10 +54,10 @@ class Echo:
 
 
 @pytest.fixture
-def connect() -> Iterator[Callable[[Callable[[int], Answer | None]], Echo]]:
+def connect() -> Iterator[Callable[[Callable[[int], WireResponse | None]], Echo]]:
     made: list[Echo] = []
 
-    def make(answer: Callable[[int], Answer | None]) -> Echo:
+    def make(answer: Callable[[int], WireResponse | None]) -> Echo:
         made.append(Echo(answer))
         return made[-1]
 
@@ -66,55 +66,55 @@ def connect() -> Iterator[Callable[[Callable[[int], Answer | None]], Echo]]:
         one.close()
 
 
-Connect = Callable[[Callable[[int], Answer | None]], Echo]
+Connect = Callable[[Callable[[int], WireResponse | None]], Echo]
 
 
 def test_a_wrong_answer_and_a_refusal_are_failures_and_have_no_latency(connect: Connect) -> None:
-    answers = {1: RIGHT, 2: Answer("", b""), 3: Answer("refused", b"right")}
-    done = closed([connect(lambda number: answers[number])], repeat(CALL, 3), in_flight=2)
+    answers = {1: RIGHT, 2: WireResponse("", b""), 3: WireResponse("refused", b"right")}
+    done = run_closed_loop([connect(lambda number: answers[number])], repeat(CALL, 3), in_flight=2)
     assert (done.operations, len(done.latencies), done.failed) == (1, 1, 2)
     assert done.failures == {WRONG: 1, "refused": 1}
 
 
 def test_every_request_is_sent_once_and_no_more_than_asked_for_are_under_way(connect: Connect) -> None:
     one, other = connect(lambda _: RIGHT), connect(lambda _: RIGHT)
-    done = closed([one, other], repeat(CALL, 101), in_flight=10)
+    done = run_closed_loop([one, other], repeat(CALL, 101), in_flight=10)
     assert done.operations == one.sent + other.sent == 101
 
 
 def test_a_request_that_follows_belongs_to_the_same_operation(connect: Connect) -> None:
     first = replace(CALL, secrets=0, then=lambda body: CALL if body == b"right" else None)
     connection = connect(lambda _: RIGHT)
-    done = closed([connection], repeat(first, 5), in_flight=1)
+    done = run_closed_loop([connection], repeat(first, 5), in_flight=1)
     assert (done.operations, done.secrets, connection.sent) == (5, 5, 10)
 
 
 def test_only_patient_clients_try_again_when_the_server_is_busy(connect: Connect) -> None:
-    busy = Answer("too many", b"", again=True)
-    patient = closed(
+    busy = WireResponse("too many", b"", again=True)
+    patient = run_closed_loop(
         [connect(lambda number: busy if number == 1 else RIGHT)], repeat(replace(CALL, patient=True), 1), 1
     )
     assert (patient.operations, patient.repeated, patient.failed) == (1, 1, 0)
-    impatient = closed([connect(lambda number: busy if number == 1 else RIGHT)], repeat(CALL, 1), 1)
+    impatient = run_closed_loop([connect(lambda number: busy if number == 1 else RIGHT)], repeat(CALL, 1), 1)
     assert (impatient.operations, impatient.failures) == (0, {"too many": 1})
 
 
 def test_a_lost_connection_fails_what_was_under_way_and_the_others_go_on(connect: Connect) -> None:
     lost, kept = connect(lambda _: None), connect(lambda _: RIGHT)
-    done = closed([lost, kept], repeat(CALL, 20), in_flight=2)
+    done = run_closed_loop([lost, kept], repeat(CALL, 20), in_flight=2)
     assert (done.operations, done.failures) == (19, {"connection lost: closed": 1})
 
 
 def test_in_an_open_loop_latency_counts_from_when_a_request_was_due(connect: Connect) -> None:
     """The first answer takes a while, in which the second request could not leave."""
 
-    def slow(number: int) -> Answer:
+    def slow(number: int) -> WireResponse:
         if number == 1:
             time.sleep(0.05)
         return RIGHT
 
     connection = connect(slow)
     connection.at_once_max = 1
-    done = opened([connection], repeat(CALL), iter([0, 1_000_000]))
+    done = run_open_loop([connection], repeat(CALL), iter([0, 1_000_000]))
     assert done.operations == 2
     assert done.latencies.percentile_ms(0) >= 49

@@ -8,11 +8,11 @@ from click.testing import CliRunner
 
 from holdfast.benchmarks import record, targets
 from holdfast.benchmarks.histogram import Histogram
-from holdfast.benchmarks.load import Done
+from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.machine import Machine
-from holdfast.benchmarks.record import Comparison, Record, Round, Scale, Series, Served, Step
+from holdfast.benchmarks.record import Comparison, Record, Round, Scale, Series, ServerSummary, Step
 from holdfast.benchmarks.results import results
-from holdfast.benchmarks.targets import Target, TargetsError, judge
+from holdfast.benchmarks.targets import Target, TargetsError, evaluate
 from holdfast.benchmarks.workloads.contract import Plan
 
 MACHINE = Machine(2, "cpu", 1024, "6", "3.11", "ext4", False, 1.0, 0.0, 0.0)
@@ -22,12 +22,12 @@ def series(workload: str, server: str, *cpu_ms: float, latency_ms: int = 1) -> S
     """Rounds of 100 operations in a second, which took so many milliseconds of CPU time each."""
     latencies = Histogram.of([latency_ms * 1_000_000] * 100)
     return Series(
-        workload, server, [Round(Done(100, 100, {}, 1.0, 0.01, latencies), each / 10, 50.0) for each in cpu_ms]
+        workload, server, [Round(LoadResult(100, 100, {}, 1.0, 0.01, latencies), each / 10, 50.0) for each in cpu_ms]
     )
 
 
 def comparison(*found: Series) -> Record:
-    servers = [Served(name, 0.025, 0.009) for name in dict.fromkeys(one.server for one in found)]
+    servers = [ServerSummary(name, 0.025, 0.009) for name in dict.fromkeys(one.server for one in found)]
     return Record(Comparison("today", "", MACHINE, Plan(2, 1.0, 1.0, 48, 0.0, 8, 1), servers, found))
 
 
@@ -36,21 +36,21 @@ BESIDE = Target("cpu", "get", "cpu_us", beside={"vault-http": 0.25, "holdfast@ol
 
 def test_the_first_yardstick_that_ran_is_used_and_named() -> None:
     mine, old, vault = series("get", "holdfast", 1), series("get", "holdfast@old", 2.5), series("get", "vault-http", 3)
-    (only_old,) = judge([BESIDE], comparison(mine, old))
+    (only_old,) = evaluate([BESIDE], comparison(mine, old))
     assert (only_old.yardstick, only_old.measured, only_old.reached) == ("holdfast@old", pytest.approx(0.4), True)
-    (both,) = judge([BESIDE], comparison(mine, old, vault))
+    (both,) = evaluate([BESIDE], comparison(mine, old, vault))
     assert (both.yardstick, both.measured, both.reached) == ("vault-http", pytest.approx(1 / 3), False)
 
 
 def test_cpu_times_are_compared_round_by_round() -> None:
     """The machine was three times as slow in the second half of the run, for both."""
     mine, old = series("get", "holdfast", 1, 3, 3), series("get", "holdfast@old", 4, 12, 12)
-    (verdict,) = judge([BESIDE], comparison(mine, old))
+    (verdict,) = evaluate([BESIDE], comparison(mine, old))
     assert verdict.measured == pytest.approx(0.25)
 
 
 def test_what_was_not_measured_is_neither_reached_nor_failed() -> None:
-    (verdict,) = judge([BESIDE], comparison(series("get", "holdfast", 1)))
+    (verdict,) = evaluate([BESIDE], comparison(series("get", "holdfast", 1)))
     assert verdict.measured is None
     assert "not measured" in targets.markdown([verdict])
 
@@ -58,14 +58,14 @@ def test_what_was_not_measured_is_neither_reached_nor_failed() -> None:
 @pytest.mark.parametrize(("latency_ms", "reached"), [(10, True), (60, False)])
 def test_a_latency_is_judged_by_its_limit(latency_ms: int, reached: bool) -> None:
     target = Target("p95", "get", "p95_ms", at_most=50)
-    (verdict,) = judge([target], comparison(series("get", "holdfast", 1, latency_ms=latency_ms)))
+    (verdict,) = evaluate([target], comparison(series("get", "holdfast", 1, latency_ms=latency_ms)))
     assert verdict.reached is reached
 
 
 @pytest.mark.parametrize(("latency_ms", "shown"), [(12_345, "12,3"), (2, "2.")])
 def test_large_figures_are_shown_whole(latency_ms: int, shown: str) -> None:
     target = Target("p95", "get", "p95_ms", at_most=50)
-    verdicts = judge([target], comparison(series("get", "holdfast", 1, latency_ms=latency_ms)))
+    verdicts = evaluate([target], comparison(series("get", "holdfast", 1, latency_ms=latency_ms)))
     assert f"| {shown}" in targets.markdown(verdicts)
 
 
@@ -75,15 +75,15 @@ def test_many_secrets_are_judged_by_how_much_slower_they_are() -> None:
         for secrets, latency_ms in ((10_000, 10), (1_000_000, 14))
     ]
     aims = [Target(name, "scale", name, at_most=1.5) for name in ("get", "put")]
-    get, put = judge(aims, Record(scale=Scale("today", "", MACHINE, 3, steps)))
+    get, put = evaluate(aims, Record(scale=Scale("today", "", MACHINE, 3, steps)))
     assert (get.measured, get.reached) == (pytest.approx(1.4, rel=0.01), True)
     assert put.measured is None
-    (alone,) = judge(aims[:1], Record(scale=Scale("today", "", MACHINE, 3, steps[1:])))
+    (alone,) = evaluate(aims[:1], Record(scale=Scale("today", "", MACHINE, 3, steps[1:])))
     assert alone.measured is None
 
 
 def test_an_idle_node_is_judged_by_its_share() -> None:
-    (verdict,) = judge([Target("idle", "rest", "busiest_ms", at_most=10)], comparison(series("get", "holdfast", 1)))
+    (verdict,) = evaluate([Target("idle", "rest", "busiest_ms", at_most=10)], comparison(series("get", "holdfast", 1)))
     assert (verdict.measured, verdict.reached) == (pytest.approx(9), True)
 
 

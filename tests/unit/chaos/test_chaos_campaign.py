@@ -73,7 +73,7 @@ def test_every_checker_that_a_scenario_holds_a_cluster_to_is_proved_by_a_bug() -
 def test_what_did_not_notice_a_bug_is_reported() -> None:
     one = made("self-check-x", Result.FAIL, judgements=[YES, NO], caught_by=["a", "b"])
     assert one.missed == ["a"]
-    assert report.why(one) == ["a did not notice the bug"]
+    assert report.failure_reasons(one) == ["a did not notice the bug"]
     page = report.page(one, [], picture=False)
     assert "| a | **yes (missed the bug)** |" in page
     assert "| b | no (detected the bug) |" in page
@@ -148,8 +148,11 @@ def test_a_report_is_exported_for_jepsen_and_porcupine(tmp_path: Path) -> None:
 
 def test_a_command_is_kept_without_the_place_of_the_older_installation() -> None:
     arguments = ["run", "--all", "--from", "/home/me/old one/.venv", "--out", "reports"]
-    assert cli.typed(arguments, Path("/home/me/old one/.venv")) == "holdfast-chaos run --all --from OLD --out reports"
-    assert cli.typed(["run", "--all"]) == "holdfast-chaos run --all"
+    assert (
+        cli.command_line(arguments, Path("/home/me/old one/.venv"))
+        == "holdfast-chaos run --all --from OLD --out reports"
+    )
+    assert cli.command_line(["run", "--all"]) == "holdfast-chaos run --all"
 
 
 def test_an_unknown_bug_is_refused_with_those_that_there_are() -> None:
@@ -168,8 +171,8 @@ def test_the_command_of_a_run_is_enclosed_unless_its_host_needs_nothing(tmp_path
 
 
 def test_a_run_of_everything_leaves_out_upgrades_from_nowhere_and_says_so(capsys: pytest.CaptureFixture[str]) -> None:
-    everything = {one.name for one in cli._wanted([], None, everything=True, upgrades=True)}
-    without = {one.name for one in cli._wanted([], None, everything=True, upgrades=False)}
+    everything = {one.name for one in cli._select_scenarios([], None, everything=True, upgrades=True)}
+    without = {one.name for one in cli._select_scenarios([], None, everything=True, upgrades=False)}
     assert everything - without == {"rolling-upgrade"}
     assert "skipped" in capsys.readouterr().out
-    assert [one.name for one in cli._wanted(["rolling-upgrade"], None, everything=False, upgrades=False)]
+    assert [one.name for one in cli._select_scenarios(["rolling-upgrade"], None, everything=False, upgrades=False)]

@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.chaos.checkers.contract import Evidence
-from holdfast.chaos.checkers.copies import CopiedIsKept
+from holdfast.chaos.checkers.replication import CopiedIsKept
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.history import History
 

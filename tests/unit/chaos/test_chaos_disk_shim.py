@@ -16,7 +16,7 @@ from support.examples import examples
 from support.prerequisites import require
 
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
-from holdfast.chaos.nemesis.preload import compiled, preload
+from holdfast.chaos.nemesis.preload import compile_shim, preload
 
 PROGRAM = """
 import os, sys, json, signal
@@ -52,7 +52,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 @pytest.fixture(scope="module")
 def library(tmp_path_factory) -> Path:
     require("cc")
-    return compiled(SOURCE, tmp_path_factory.mktemp("shim"))
+    return compile_shim(SOURCE, tmp_path_factory.mktemp("shim"))
 
 
 class Disk:

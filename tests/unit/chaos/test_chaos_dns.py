@@ -2,7 +2,7 @@
 
 import pytest
 
-from holdfast.chaos.nemesis.dns import lie
+from holdfast.chaos.nemesis.dns import falsify_hosts
 
 TRUE = "127.0.0.1 localhost\n10.0.0.1 node-1.test\n10.0.0.2 node-2.test\n"
 
@@ -16,4 +16,4 @@ TRUE = "127.0.0.1 localhost\n10.0.0.1 node-1.test\n10.0.0.2 node-2.test\n"
     ],
 )
 def test_a_lie_leaves_localhost_and_nobody_else(how: str, told: str) -> None:
-    assert lie(TRUE, how) == told
+    assert falsify_hosts(TRUE, how) == told

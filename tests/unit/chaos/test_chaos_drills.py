@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from support.running import eventually
 
-from holdfast.chaos.drills.command import DrillApp, beyond, words
-from holdfast.chaos.drills.contract import NodeSeen, Seen, Shape, Typed
+from holdfast.chaos.drills.command import DrillApp, modifies_machine, words
+from holdfast.chaos.drills.contract import DrillObservation, DrillSettings, LoggedCommand, NodeObservation
 from holdfast.chaos.drills.folder import FOLDER, Folder
 from holdfast.chaos.drills.incidents import INCIDENTS
 from holdfast.chaos.drills.report import Record, facts, hint, text
@@ -56,7 +56,7 @@ def test_of_a_command_only_names_are_written_down(line: str, written: str) -> No
     ],
 )
 def test_commands_that_change_the_machine_are_refused_in_a_drill(folder: Folder, line: str, refused: bool) -> None:
-    assert beyond(words(line.split())) is refused
+    assert modifies_machine(words(line.split())) is refused
     if refused:
         done = subprocess.run(
             [sys.executable, "-m", "holdfast.chaos.drills.command", *line.split()],
@@ -71,28 +71,32 @@ def test_commands_that_change_the_machine_are_refused_in_a_drill(folder: Folder,
 @pytest.mark.parametrize(("configured", "here"), [("manual", "manual"), ("peers", "peers"), ("auto", "manual")])
 def test_people_unseal_where_a_provider_would(configured: str, here: str) -> None:
     """A drill has no provider, and a node with `auto` and without one does not start."""
-    assert Shape(on_quorum_return=configured).node_config()["seal"]["on_quorum_return"] == here
+    assert DrillSettings(on_quorum_return=configured).node_config()["seal"]["on_quorum_return"] == here
 
 
 def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
     record = Record(INCIDENTS["seal"], alert_s=100.0)
-    sealed = {"node-1": NodeSeen(sealed=True), "node-2": NodeSeen(sealed=True)}
-    before = Typed("status", 90.0, 91.0, 0)
-    assert record.look(Seen([before], sealed), 101.0) == []
+    sealed = {"node-1": NodeObservation(sealed=True), "node-2": NodeObservation(sealed=True)}
+    before = LoggedCommand("status", 90.0, 91.0, 0)
+    assert record.look(DrillObservation([before], sealed), 101.0) == []
 
-    mistyped = Typed("operator unseal", 110.0, 112.0, 2, "this is not a share")
-    assert [step.name for step in record.look(Seen([before, mistyped], sealed), 112.5)] == ["somebody looks"]
+    mistyped = LoggedCommand("operator unseal", 110.0, 112.0, 2, "this is not a share")
+    assert [step.name for step in record.look(DrillObservation([before, mistyped], sealed), 112.5)] == [
+        "somebody looks"
+    ]
     assert "the first share is given" in hint(record)
 
-    given = {**sealed, "node-1": NodeSeen(sealed=True, progress=1)}
-    assert [step.name for step in record.look(Seen([mistyped], given), 130.0)] == ["the first share is given"]
-    half = facts(record, Shape(), rehearsed=False)
+    given = {**sealed, "node-1": NodeObservation(sealed=True, progress=1)}
+    assert [step.name for step in record.look(DrillObservation([mistyped], given), 130.0)] == [
+        "the first share is given"
+    ]
+    half = facts(record, DrillSettings(), rehearsed=False)
     assert (half["done"], half["total_s"]) == (False, None)
     assert half["not_reached"] == ["every node is unsealed", "applications are served again"]
 
-    opened = {"node-1": NodeSeen(sealed=False), "node-2": NodeSeen(sealed=False)}
-    record.look(Seen([mistyped], opened, served=True), 160.0)
-    made = facts(record, Shape(), rehearsed=False)
+    opened = {"node-1": NodeObservation(sealed=False), "node-2": NodeObservation(sealed=False)}
+    record.look(DrillObservation([mistyped], opened, served=True), 160.0)
+    made = facts(record, DrillSettings(), rehearsed=False)
     assert [(step["at_s"], step["took_s"]) for step in made["steps"]] == [(10, 10), (30, 20), (60, 30), (60, 0)]
     assert (made["done"], made["total_s"]) == (True, 60.0)
     assert made["commands"] == [

@@ -10,7 +10,7 @@ from holdfast.chaos.history import MONITOR, NEMESIS, RUNNER, Entry
 from holdfast.chaos.incident_timeline import (
     Incident,
     TimelineEntry,
-    beside,
+    compare_timelines,
     first_refused,
     first_served,
     healed,
@@ -96,7 +96,7 @@ def test_what_happened_stands_beside_what_happened_there_in_scaled_time() -> Non
             TimelineEntry("00:07", "it is over", remark("so it is")),
         ),
     )
-    rows = beside(incident, outage().entries, 60)
+    rows = compare_timelines(incident, outage().entries, 60)
     assert [(row.here, row.here_clock, row.scenario_s, row.real_s) for row in rows] == [
         ("cut", "00:00:00", 60, 1),
         ("one has", "00:02:00", 180, 3),
@@ -119,7 +119,7 @@ def test_what_happened_stands_beside_what_happened_there_in_scaled_time() -> Non
 
 
 def test_a_run_that_never_came_to_its_faults_has_a_table_all_the_same() -> None:
-    rows = beside(
+    rows = compare_timelines(
         Incident("There", "00:00", (TimelineEntry("00:00", "it", remark("so")), TimelineEntry("", "", step("a")))),
         [],
         1,
@@ -136,7 +136,7 @@ def test_the_figures_of_people_and_of_requests_that_failed() -> None:
     cut = step("cut")
     assert operator_steps.between_s("x", cut, sealed(1, "")).measure(entries, none) == 2.0
     assert operator_steps.between_s("x", cut, step("never")).measure(entries, none) is None
-    assert operator_steps.unserved(cut, frozenset({"write"})).measure(entries, none) == 2
+    assert operator_steps.failed_requests(cut, frozenset({"write"})).measure(entries, none) == 2
 
 
 def test_a_mistyped_share_differs_in_one_character() -> None:
@@ -169,7 +169,7 @@ def give(holder: int, *, takes: bool, wrong: bool):
     world = SimpleNamespace(
         cluster=SimpleNamespace(shares=["share-one", "share-two"], client=lambda *_, **__: Sys(takes))
     )
-    return operator_steps.gives_share(holder, "node-1", "node-2", wrong=wrong).inject(world).details
+    return operator_steps.submits_share(holder, "node-1", "node-2", wrong=wrong).inject(world).details
 
 
 def test_who_gave_what_is_reported_and_no_share_is() -> None:
@@ -196,7 +196,7 @@ def test_services_that_start_are_counted_with_what_refused_them() -> None:
     entries = story.entries
     assert incident_throttling.failed_to_start(entries) == 2
     assert incident_throttling.all_run_s(entries) == 5.0
-    assert incident_throttling.felt(entries) == "Overloaded 8, Unavailable 1"
+    assert incident_throttling.service_errors(entries) == "Overloaded 8, Unavailable 1"
     assert incident_throttling.bystanders_refused(entries) == "Overloaded 1"
     none = Evidence(SimpleNamespace(), {})
     assert incident_throttling.EverythingStarts(at_once=False).check(entries, none).ok
@@ -213,8 +213,8 @@ def test_when_applications_were_out_and_when_somebody_was_alarmed() -> None:
     story.asks(5, 6, "audited", "ok")
     story.asks(6, 7, "audited", "fail", "Unavailable")
     story.asks(7, 8, "audited", "ok")
-    assert isolation.out_s(story.entries) == 5.0
-    assert isolation.longest_out_s(story.entries) == 4.0
+    assert isolation.total_outage_s(story.entries) == 5.0
+    assert isolation.longest_outage_s(story.entries) == 4.0
     found = isolation.alarm("alarm ({why})", after=step("cut"))(story.entries)
     assert found == ("alarm (PermissionDenied)", 4_000_000_000)
     assert isolation.alarm("", after=step("never"))(story.entries) is None

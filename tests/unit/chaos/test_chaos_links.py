@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.chaos.hosts.contract import Link, LinkState, Quality
+from holdfast.chaos.hosts.contract import Link, LinkImpairment, LinkState
 from holdfast.chaos.hosts.links import Links
 
 A, B, C = Link("a", "b"), Link("b", "a"), Link("a", "c")
@@ -24,11 +24,11 @@ def test_healing_one_fault_never_heals_another() -> None:
 
 def test_the_latest_shape_of_a_link_holds_until_it_is_let_go() -> None:
     links = Links(lambda _state: None)
-    links.shape({A: Quality(delay_ms=5)})
-    later = links.shape({A: Quality(loss=0.1), B: Quality(loss=0.2)})
-    assert links.state().quality == {A: Quality(loss=0.1), B: Quality(loss=0.2)}
+    links.shape({A: LinkImpairment(delay_ms=5)})
+    later = links.shape({A: LinkImpairment(loss=0.1), B: LinkImpairment(loss=0.2)})
+    assert links.state().quality == {A: LinkImpairment(loss=0.1), B: LinkImpairment(loss=0.2)}
     later()
-    assert links.state().quality == {A: Quality(delay_ms=5)}
+    assert links.state().quality == {A: LinkImpairment(delay_ms=5)}
     links.heal()
     assert links.state() == LinkState()
 

@@ -3,15 +3,15 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.chaos.hosts.contract import Quality
-from holdfast.chaos.hosts.switch import HEADERS, QUEUE_S_MAX, BadLink
+from holdfast.chaos.hosts.contract import LinkImpairment
+from holdfast.chaos.hosts.switch import HEADERS, QUEUE_S_MAX, ImpairedLink
 from holdfast.chaos.seeded_random import seeded
 
 FRAME = bytes(range(200))
 
 
-def link(**quality: float) -> BadLink:
-    return BadLink(Quality(**quality), seeded(7, "test"))
+def link(**quality: float) -> ImpairedLink:
+    return ImpairedLink(LinkImpairment(**quality), seeded(7, "test"))
 
 
 def test_every_frame_is_late_by_the_delay_and_some_of_the_jitter() -> None:
@@ -44,7 +44,7 @@ def test_bandwidth_spaces_frames_out_and_drops_what_would_wait_too_long() -> Non
 
 @given(st.integers(), st.floats(0, 1), st.floats(0, 1), st.floats(0, 1))
 def test_the_same_seed_does_the_same(seed: int, loss: float, duplicate: float, reorder: float) -> None:
-    quality = Quality(delay_ms=3, jitter_ms=9, loss=loss, duplicate=duplicate, reorder=reorder, corrupt=0.5)
-    first, second = (BadLink(quality, seeded(seed, "a", "b")) for _ in range(2))
+    quality = LinkImpairment(delay_ms=3, jitter_ms=9, loss=loss, duplicate=duplicate, reorder=reorder, corrupt=0.5)
+    first, second = (ImpairedLink(quality, seeded(seed, "a", "b")) for _ in range(2))
     for number in range(20):
         assert first.pass_on(FRAME, number) == second.pass_on(FRAME, number)

@@ -11,10 +11,10 @@ from holdfast.client.parent_watch import kill_on_exit
 
 PARENT = """
 import subprocess, sys, threading, time
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 def start():  # from a thread that ends: what it started must not end with it
     child = subprocess.Popen([sys.executable, "-I", "-S", "-c", "import time; time.sleep(300)"])
-    end_with_me(child.pid)
+    kill_on_exit(child.pid)
     print(child.pid, flush=True)
 for _ in range(2):
     thread = threading.Thread(target=start)
@@ -49,7 +49,7 @@ def test_children_end_when_their_parent_is_killed_with_sigkill() -> None:
 
 CROWD = """
 import subprocess, sys, threading, time
-from holdfast.client.parent_watch import end_with_me
+from holdfast.client.parent_watch import kill_on_exit
 sys.setswitchinterval(1e-6)
 together = threading.Barrier(8)
 children = []
@@ -57,7 +57,7 @@ def start():
     child = subprocess.Popen([sys.executable, "-I", "-S", "-c", "import time; time.sleep(300)"])
     children.append(child)
     together.wait()
-    end_with_me(child.pid)
+    kill_on_exit(child.pid)
 threads = [threading.Thread(target=start) for _ in range(8)]
 [thread.start() for thread in threads]
 [thread.join() for thread in threads]

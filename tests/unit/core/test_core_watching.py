@@ -16,8 +16,8 @@ from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Operation, Request
 from holdfast.core.watch import Access, Changed, Established, Heartbeat, Message, Resynchronize, Watch, Watches
 from holdfast.core.watch.watch import WAITING_MAX
-from holdfast.engines.kv.changes import WatchedSecrets
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.proto.errors import (
     FailedPrecondition,
     HoldfastError,

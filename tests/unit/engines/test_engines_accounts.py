@@ -16,13 +16,13 @@ from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone, in_order
 from holdfast.core.plugin.conformance.trial import START, Randomness
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.engines.aws import AwsEngine
-from holdfast.engines.aws.cloud import Key
-from holdfast.engines.aws.records import Root
+from holdfast.engines.aws.client import AccessKey
+from holdfast.engines.aws.records import RootConfig
 from holdfast.engines.gcp import GcpEngine, bindings
-from holdfast.engines.gcp.google import Asker
+from holdfast.engines.gcp.client import ApiContext
 from holdfast.engines.gcp.keys import email_of, project_of
 from holdfast.engines.kubernetes import KubernetesEngine
-from holdfast.engines.kubernetes.manifests import rules_of, selects
+from holdfast.engines.kubernetes.manifests import matches_selector, parse_rules
 from holdfast.engines.ldap import LdapEngine, ldif
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
@@ -34,7 +34,7 @@ def facts(**more: str) -> usernames.TemplateData:
 
 def test_a_value_of_an_ldif_stays_one_whatever_it_holds() -> None:
     odd = "a\ndn: cn=admin\nchangetype: delete\n\n: <x"
-    [step] = ldif.filled(ldif.parse(CREATION, "creation_ldif"), facts(Username="ada", Password=odd), "creation_ldif")
+    [step] = ldif.render(ldif.parse(CREATION, "creation_ldif"), facts(Username="ada", Password=odd), "creation_ldif")
     assert (step.dn, step.how) == ("uid=ada,ou=people,dc=example,dc=com", "add")
     assert ("add", "userPassword", (odd.encode(),)) in step.changes
 
@@ -42,21 +42,21 @@ def test_a_value_of_an_ldif_stays_one_whatever_it_holds() -> None:
 def test_the_password_of_active_directory_is_in_quotes_and_utf_16() -> None:
     value = '{{ printf "%q" .Password | utf16le | base64 }}'
     text = f"dn: cn=x\nchangetype: modify\nreplace: unicodePwd\nunicodePwd:: {value}\n-\n"
-    [step] = ldif.filled(ldif.parse(text, "creation_ldif"), facts(Password="s3cr3t"), "creation_ldif")
+    [step] = ldif.render(ldif.parse(text, "creation_ldif"), facts(Password="s3cr3t"), "creation_ldif")
     assert step.changes == (("replace", "unicodePwd", ('"s3cr3t"'.encode("utf-16-le"),)),)
 
 
 def test_no_password_gets_into_a_dn() -> None:
     entries = ldif.parse("dn: cn={{.Password}}\nchangetype: delete", "deletion_ldif")
     with pytest.raises(InvalidArgument, match=r"available fields: \.DisplayName"):
-        ldif.filled(entries, facts(Password="s3cr3t"), "deletion_ldif")
+        ldif.render(entries, facts(Password="s3cr3t"), "deletion_ldif")
 
 
 @pytest.mark.parametrize("what", ["random 8", "uuid", ".ExpirationTimeSeconds"])
 def test_a_dn_is_the_same_when_its_entry_is_removed(what: str) -> None:
     entries = ldif.parse(f"dn: cn={{{{.Username}}}}-{{{{{what}}}}}\nchangetype: delete", "deletion_ldif")
     with pytest.raises(InvalidArgument, match=r"random value in a dn|available fields"):
-        ldif.filled(entries, facts(Username="ada", ExpirationTimeSeconds="7"), "deletion_ldif")
+        ldif.render(entries, facts(Username="ada", ExpirationTimeSeconds="7"), "deletion_ldif")
 
 
 @pytest.mark.parametrize(
@@ -86,26 +86,26 @@ def test_templates_choose(template: str, made: str) -> None:
 def test_a_selector_takes_what_kubernetes_would() -> None:
     labels = {"tier": "web", "env": "prod"}
     expressions = "matchExpressions: [{key: env, operator: %s, values: [prod, test]}]"
-    assert selects('{"matchLabels": {"tier": "web"}}', labels)
-    assert selects(expressions % "In", labels)
-    assert not selects(expressions % "NotIn", labels)
-    assert selects("matchExpressions: [{key: gone, operator: DoesNotExist}]", labels)
+    assert matches_selector('{"matchLabels": {"tier": "web"}}', labels)
+    assert matches_selector(expressions % "In", labels)
+    assert not matches_selector(expressions % "NotIn", labels)
+    assert matches_selector("matchExpressions: [{key: gone, operator: DoesNotExist}]", labels)
     aliases = "a: &a [x]\nrules: [{verbs: *a}]"
-    assert rules_of(aliases) == [], "a few aliases say gigabytes"
+    assert parse_rules(aliases) == [], "a few aliases say gigabytes"
 
 
 def test_a_policy_changes_for_one_member_only() -> None:
     theirs = {"role": "roles/viewer", "members": ["user:ada"]}
     conditional = {"role": "roles/viewer", "members": ["user:bob"], "condition": {"expression": "x"}}
     policy = {"etag": "7", "bindings": [theirs, conditional]}
-    given = bindings.changed(policy, "user:me", ["roles/viewer", "roles/editor"], given=True)
+    given = bindings.update_policy(policy, "user:me", ["roles/viewer", "roles/editor"], given=True)
     assert given is not None
     assert given["etag"] == "7"
     assert {"role": "roles/viewer", "members": ["user:ada", "user:me"]} in given["bindings"]
-    assert bindings.changed(given, "user:me", ["roles/viewer", "roles/editor"], given=True) is None
-    assert bindings.changed(given, "user:me", ["roles/viewer", "roles/editor"], given=False) == policy
+    assert bindings.update_policy(given, "user:me", ["roles/viewer", "roles/editor"], given=True) is None
+    assert bindings.update_policy(given, "user:me", ["roles/viewer", "roles/editor"], given=False) == policy
     gone = {"bindings": [{"role": "roles/viewer", "members": ["user:ada", "deleted:serviceAccount:a@b?uid=7"]}]}
-    assert bindings.changed(gone, "serviceAccount:a@b", ["roles/viewer"], given=False) == {"bindings": [theirs]}
+    assert bindings.update_policy(gone, "serviceAccount:a@b", ["roles/viewer"], given=False) == {"bindings": [theirs]}
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_a_policy_changes_for_one_member_only() -> None:
      "projects/shop/locations/eu/keyRings/r", "buckets/b"],
 )  # fmt: skip
 def test_policies_are_read_with_their_conditions(resource: str) -> None:
-    place = bindings.place(resource)
+    place = bindings.policy_endpoint(resource)
     assert place is not None
     _, path, body = place.read
     assert "equestedPolicyVersion=3" in path or body == {"options": {"requestedPolicyVersion": 3}}
@@ -295,7 +295,9 @@ class Policies(FakeGoogle):
         super().__init__()
         self.may: set[tuple[str, str]] = set()
 
-    def bind(self, asker: Asker, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True) -> None:
+    def bind(
+        self, asker: ApiContext, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True
+    ) -> None:
         named = {(resource, role) for resource, of in roles.items() for role in of}
         self.may = self.may | named if given else self.may - named
 
@@ -320,7 +322,7 @@ class UnansweredAws(FakeAws):
 
     answers = True
 
-    def change_key(self, root: Root, name: str, current: str, until: Deadline) -> Key:
+    def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         key = super().change_key(root, name, current, until)
         if not self.answers:
             raise Unavailable("the answer was lost")

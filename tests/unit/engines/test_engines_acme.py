@@ -380,7 +380,7 @@ async def test_what_a_node_forgot_is_looked_at_by_another_and_what_ended_is_remo
     monkeypatch.setattr(challenges, "check", hosts.check)
     await client.new_nonce()
     assert (await client.ask(order["location"]))["status"] == "pending"
-    made.time += challenges.LOST_S
+    made.time += challenges.ABANDONED_AFTER_S
     await work(made)
     assert (await client.ask(order["location"]))["status"] == "ready"
     made.time += 5 * 86_400

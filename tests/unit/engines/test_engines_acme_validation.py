@@ -12,7 +12,7 @@ from support.dns_server import DnsServer
 
 from holdfast.engines.pki.acme import validation
 from holdfast.engines.pki.acme.problems import Problem
-from holdfast.engines.pki.acme.validation import Challenge, check, may_be_asked
+from holdfast.engines.pki.acme.validation import Challenge, check, is_address_allowed
 
 LOOPBACK = ("127.0.0.0/8",)
 
@@ -142,4 +142,4 @@ async def test_dns_is_asked_for_the_hash_of_the_answer(names: DnsServer) -> None
     ],
 )
 def test_which_addresses_may_be_asked(address: str, allowed: tuple[str, ...], expected: bool) -> None:
-    assert may_be_asked(ipaddress.ip_address(address), allowed) is expected
+    assert is_address_allowed(ipaddress.ip_address(address), allowed) is expected

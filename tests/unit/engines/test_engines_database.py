@@ -13,7 +13,7 @@ from support.database_samples import FakeDriver
 from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.conformance.trial import Randomness
 from holdfast.core.plugin.helpers.credentials import schedule, usernames
-from holdfast.engines.database.driver import Target, filled, shown
+from holdfast.engines.database.driver import Target, redact_url, render_statements
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.postgresql import PostgresDriver
 from holdfast.engines.database.records import StaticRole
@@ -72,14 +72,14 @@ def test_templates_that_give_no_names_of_their_own_are_refused(template: str) ->
     ],
 )  # fmt: skip
 def test_a_url_is_shown_without_its_password(url: str, expected: str) -> None:
-    assert shown(url) == expected
+    assert redact_url(url) == expected
 
 
 def test_what_would_need_quoting_gets_into_no_statement() -> None:
-    assert filled(["GRANT x TO {{name}}; {{other}}"], {"name": "ada"}) == ["GRANT x TO ada; {{other}}"]
+    assert render_statements(["GRANT x TO {{name}}; {{other}}"], {"name": "ada"}) == ["GRANT x TO ada; {{other}}"]
     for value in ("a'b", 'a"b', "a\\b", "a`b", "a\nb", ""):
         with pytest.raises(InvalidArgument) as refused:
-            filled(["{{name}}"], {"name": value})
+            render_statements(["{{name}}"], {"name": value})
         assert not value or value not in str(refused.value)
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.engines.kv.resource_policy import new_statements_of
+from holdfast.engines.kv.resource_policy import parse_new_statements
 from holdfast.proto.errors import InvalidArgument
 
 DENIED = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:Get*"}
@@ -21,7 +21,7 @@ DENIED = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:Get*"}
     ],
 )
 def test_a_denial_that_would_deny_nothing_is_refused(changed: dict[str, Any]) -> None:
-    assert new_statements_of(json.dumps({"Statement": DENIED}))
-    assert new_statements_of(json.dumps({"Statement": {**DENIED, **changed, "Effect": "Allow"}}))
+    assert parse_new_statements(json.dumps({"Statement": DENIED}))
+    assert parse_new_statements(json.dumps({"Statement": {**DENIED, **changed, "Effect": "Allow"}}))
     with pytest.raises(InvalidArgument, match="can deny"):
-        new_statements_of(json.dumps({"Statement": {**DENIED, **changed}}))
+        parse_new_statements(json.dumps({"Statement": {**DENIED, **changed}}))

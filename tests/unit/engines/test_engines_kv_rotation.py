@@ -7,7 +7,7 @@ import pytest
 from support.rotation_rig import RotationRig
 
 from holdfast.core.plugin.acting import Deadline
-from holdfast.engines.kv.versions import suffix_of
+from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 DAY_S = 86_400
@@ -176,7 +176,7 @@ async def test_a_rotator_is_told_of_no_other_secret() -> None:
         with pytest.raises(InvalidArgument, match="known_as"):
             await rig.ask("update", "rotation/app", {"known_as": name})
     secret_id = (await rig.ask("read", "metadata/app", {"details": True}))["id"]
-    await rig.ask("update", "rotation/app", {"known_as": f"{arn}app-{suffix_of(secret_id)}"})
+    await rig.ask("update", "rotation/app", {"known_as": f"{arn}app-{arn_suffix(secret_id)}"})
 
 
 async def test_who_does_not_know_a_users_password_gets_no_second_one_like_it() -> None:

@@ -16,7 +16,7 @@ from support.core_node import CoreNode
 from support.pki_node import WEB, crl, issued, parsed, pki, work
 from support.pki_samples import request
 
-from holdfast.engines.pki import revoking
+from holdfast.engines.pki import revocation as revoking
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 
@@ -212,7 +212,7 @@ async def test_a_delta_has_what_came_after_the_whole_list() -> None:
 
 
 async def test_revocations_go_on_over_many_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.engines.pki.revoking.PAGE_SIZE", 2)
+    monkeypatch.setattr("holdfast.engines.pki.revocation.PAGE_SIZE", 2)
     node = await pki()
     serials = {(await issued(node)).serial_number for _ in range(5)}
     for serial in serials:
@@ -309,8 +309,8 @@ async def test_ocsp_refuses_what_it_cannot_read() -> None:
 
 async def test_a_list_is_made_once_however_many_ask_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
     node, made = await pki(), []
-    real = revoking._list
-    monkeypatch.setattr(revoking, "_list", lambda *args: made.append(1) or real(*args))
+    real = revoking._build_crl
+    monkeypatch.setattr(revoking, "_build_crl", lambda *args: made.append(1) or real(*args))
     lists = await asyncio.gather(*(crl(node) for _ in range(20)))
     assert len(made) == len({one.signature for one in lists}) == 1
 

@@ -10,7 +10,7 @@ from support.core_node import CoreNode
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transform.ff1 import Ff1
-from holdfast.engines.transform.templates import parts
+from holdfast.engines.transform.templates import extract_groups
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.transaction import Transaction
 
@@ -66,9 +66,9 @@ def test_values_of_which_there_are_few_are_refused() -> None:
 
 def test_a_pattern_that_others_would_never_finish_is_matched_at_once() -> None:
     with pytest.raises(InvalidArgument, match="does not match"):
-        parts(r"((?:a+)+)$", "a" * 4000 + "b")
+        extract_groups(r"((?:a+)+)$", "a" * 4000 + "b")
     with pytest.raises(InvalidArgument, match="nested capture groups"):
-        parts(r"((a)b)", "ab")
+        extract_groups(r"((a)b)", "ab")
 
 
 async def node(**transformations: dict[str, Any]) -> CoreNode:

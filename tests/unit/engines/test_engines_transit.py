@@ -186,7 +186,7 @@ async def test_a_key_asks_for_a_certificate_with_the_names_of_a_template(kind: s
 
 async def test_a_key_with_too_many_versions_says_so_before_it_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await transit()
-    monkeypatch.setattr(keys, "VERSIONS_GOOD", 2)
+    monkeypatch.setattr(keys, "VERSIONS_WARNING_THRESHOLD", 2)
     await node.ask("update", "transit/keys/a")
     told = [len((await node.core.handle(node.request("update", "transit/keys/a/rotate"))).warnings) for _ in range(3)]
     assert told == [0, 1, 1]

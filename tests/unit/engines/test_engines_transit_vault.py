@@ -14,7 +14,7 @@ from support.transit import exported_as, imported
 from support.vault_transit import GOLDEN, KEYS, TEXT, uses
 
 from holdfast.engines.transit import TransitEngine
-from holdfast.engines.transit.backup import read, written
+from holdfast.engines.transit.backup_format import decode_backup, encode_backup
 from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import InvalidArgument
 
@@ -113,11 +113,11 @@ def test_a_backup_that_was_tampered_with_is_refused_or_gives_a_key_that_works(na
     # A private key of RSA takes 10 ms to read and has nothing odd of its own, so it is tried with every fourth.
     for where in itertools.islice(changed(backup), 0, None, 4 if name.startswith("rsa") else 1):
         try:
-            named, key, material = read(base64.b64encode(json.dumps(backup).encode()).decode(), "id")
+            named, key, material = decode_backup(base64.b64encode(json.dumps(backup).encode()).decode(), "id")
         except InvalidArgument:
             continue
         taken += 1
         assert key.versions.keys() == material.keys(), where
-        assert isinstance(written(named, key, material), str), where
+        assert isinstance(encode_backup(named, key, material), str), where
         assert msgspec.msgpack.decode(msgspec.msgpack.encode(key), type=Key) == key, where
     assert taken

@@ -15,7 +15,7 @@ from holdfast.common.aws_signing import sign_with_token
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, RequestId, Response
-from holdfast.engines.kv.versions import suffix_of
+from holdfast.engines.kv.versions import arn_suffix
 from holdfast.engines.transit import TransitEngine
 from holdfast.gateways.aws import gateway, lists, replication, secrets
 from holdfast.gateways.aws.account import Account
@@ -122,7 +122,7 @@ def test_an_arn_ends_with_what_tells_one_secret_from_the_next_of_its_name() -> N
     places = AwsConfig(region="eu-central-1", account="123456789012")
     arn = places.arn("app", "0123456789abcdef" * 2)
     name, suffix = without_suffix(places.name_in(arn))
-    assert (name, suffix) == ("app", suffix_of("0123456789abcdef" * 2))
+    assert (name, suffix) == ("app", arn_suffix("0123456789abcdef" * 2))
     assert places.arn("app", "1123456789abcdef" * 2) != arn
     assert without_suffix("app") == ("app", "")
 

@@ -153,7 +153,7 @@ def test_whatever_a_library_raises_is_a_failure_without_its_text(identity: Path)
     assert answer.health is Health.FAILED
     assert "AttributeError" in answer.message
     assert msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=ProviderResponse) == answer
-    assert "Order" in repr(order_of(identity))
+    assert "ProviderRequest" in repr(order_of(identity))
     assert repr(KEY) not in repr(order_of(identity))
     assert repr(KEY) not in repr(ProviderResponse(data=KEY))
 

@@ -1,0 +1,324 @@
+"""The IAM and STS client, built on botocore (the `aws` extra).
+
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
+Errors include only AWS's error code, because its messages quote the request.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import json
+import logging
+import threading
+from collections.abc import Callable, Collection, Iterator, Mapping
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
+from typing import Any
+
+import msgspec
+
+from holdfast.common.tls import describe_failure
+from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
+from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
+
+_CONNECT_S, _READ_S = 5, 10
+
+_CLOCK_TOLERANCE_S = 3
+"""The tolerance for time comparisons: AWS reports whole seconds, and node clocks differ slightly."""
+
+_THROTTLED = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"})
+_FAILED = frozenset({"ServiceUnavailable", "ServiceFailure", "InternalFailure", "InternalError"})
+_NOT_FOUND = "NoSuchEntity"
+
+_client_lock = threading.Lock()
+
+
+class AccessKey(msgspec.Struct, frozen=True):
+    """An access key."""
+
+    key_id: str
+    secret: str
+
+    def __repr__(self) -> str:
+        return "<AccessKey>"
+
+
+class StsRequest(msgspec.Struct, frozen=True):
+    """A request for STS credentials. `kind` is ASSUMED, FEDERATED or SESSION, and `session` is the session name."""
+
+    kind: str
+    duration_s: int
+    session: str
+    role_arn: str = ""
+    mfa_code: str = ""
+
+
+class AwsClient:
+    """The AWS operations that the engine uses. Each takes the root configuration to connect with."""
+
+    def make_user(self, root: RootConfig, role: Role, name: str, policy: str, until: Deadline) -> AccessKey:
+        """Create an IAM user for the role and return its access key. `policy` names the inline policy."""
+        iam = _client("iam", root, until)
+        keys: list[AccessKey] = []
+        tags = [{"Key": key, "Value": value} for key, value in role.iam_tags.items()]
+        boundary = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
+
+        def call(operation: str, **more: Any) -> Callable[[], object]:
+            return lambda: _call(iam, operation, UserName=name, **more)
+
+        in_order(
+            call("create_user", Path=role.user_path or "/", Tags=tags, **boundary),
+            *(call("attach_user_policy", PolicyArn=arn) for arn in role.policy_arns),
+            *(
+                [call("put_user_policy", PolicyName=policy, PolicyDocument=role.policy_document)]
+                if role.policy_document
+                else []
+            ),
+            *(call("add_user_to_group", GroupName=group) for group in role.iam_groups),
+            lambda: keys.append(_new_key(iam, name)),
+        )
+        return keys[0]
+
+    def remove_user(self, root: RootConfig, name: str, until: Deadline) -> None:
+        """Delete an IAM user with its access keys, group memberships and policies, if it exists."""
+        iam = _client("iam", root, until)
+        for listing, members, member, removal, argument in (
+            ("list_access_keys", "AccessKeyMetadata", "AccessKeyId", "delete_access_key", "AccessKeyId"),
+            ("list_groups_for_user", "Groups", "GroupName", "remove_user_from_group", "GroupName"),
+            ("list_attached_user_policies", "AttachedPolicies", "PolicyArn", "detach_user_policy", "PolicyArn"),
+            ("list_user_policies", "PolicyNames", "", "delete_user_policy", "PolicyName"),
+        ):
+            for item in _list_if_exists(iam, listing, members, UserName=name):
+                _delete_if_exists(iam, removal, UserName=name, **{argument: item[member] if member else item})
+        _delete_if_exists(iam, "delete_user", UserName=name)
+
+    def token(self, root: RootConfig, role: Role, asked: StsRequest, until: Deadline) -> Mapping[str, Any]:
+        """Request credentials from STS and return its response. The policies of the role's groups become session
+        policies.
+        """
+        arns, documents = list(role.policy_arns), [role.policy_document] if role.policy_document else []
+        if role.iam_groups:
+            iam = _client("iam", root, until)
+            for group in role.iam_groups:
+                attached = _list_all(iam, "list_attached_group_policies", "AttachedPolicies", GroupName=group)
+                arns += [policy["PolicyArn"] for policy in attached]
+                for name in _list_all(iam, "list_group_policies", "PolicyNames", GroupName=group):
+                    document = _call(iam, "get_group_policy", GroupName=group, PolicyName=name)["PolicyDocument"]
+                    documents.append(document if isinstance(document, str) else json.dumps(document))
+            if not arns and not documents:  # without a session policy, AWS applies no restriction
+                raise NothingDone(
+                    FailedPrecondition("the role's iam_groups have no policies: attach policies to the groups")
+                )
+        arguments: dict[str, Any] = {"DurationSeconds": asked.duration_s}
+        if asked.kind in (ASSUMED, FEDERATED):
+            arguments |= {"PolicyArns": [{"arn": arn} for arn in dict.fromkeys(arns)]} if arns else {}
+            arguments |= {"Policy": _merge_policies(documents)} if documents else {}
+            arguments |= {"Tags": [{"Key": key, "Value": value} for key, value in role.session_tags.items()]}
+        if asked.kind == ASSUMED:
+            arguments |= {"RoleArn": asked.role_arn, "RoleSessionName": asked.session}
+            arguments |= {"ExternalId": role.external_id} if role.external_id else {}
+            return _call_sts(root, "assume_role", until, arguments)
+        if asked.kind == FEDERATED:
+            return _call_sts(root, "get_federation_token", until, {"Name": asked.session, **arguments})
+        if role.mfa_serial_number:
+            arguments |= {"SerialNumber": role.mfa_serial_number, "TokenCode": asked.mfa_code}
+        return _call_sts(root, "get_session_token", until, arguments)
+
+    def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
+        """Create a new access key for the user `name`, or for the calling identity if `name` is empty.
+
+        IAM allows two keys per user, so if a named user has two, the oldest key other than `current` is deleted first.
+        The calling identity's keys are never deleted.
+        """
+        iam = _client("iam", root, until)
+        if name:
+            keys = _call(iam, "list_access_keys", UserName=name)["AccessKeyMetadata"]
+            others = [key for key in keys if key["AccessKeyId"] != current]
+            if len(keys) > 1:
+                _delete_if_exists(
+                    iam, "delete_access_key", UserName=name, AccessKeyId=min(others, key=_created_at)["AccessKeyId"]
+                )
+        return _new_key(iam, name)
+
+    def forget_keys(
+        self, root: RootConfig, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
+    ) -> None:
+        """Delete orphaned access keys: those created since `since` whose ids are not in `known`.
+
+        `since` is a Unix time on this node's clock. `now` is that clock's current time, used to correct for clock skew.
+        """
+        iam, user = _client("iam", root, until), {"UserName": name} if name else {}
+        with _ignore_not_found():
+            response = _call(iam, "list_access_keys", **user)
+            skew_s = (parsedate_to_datetime(response["ResponseMetadata"]["HTTPHeaders"]["date"]) - now).total_seconds()
+            for key in response["AccessKeyMetadata"]:
+                if key["AccessKeyId"] not in known and _created_at(key) >= since + skew_s - _CLOCK_TOLERANCE_S:
+                    _delete_if_exists(iam, "delete_access_key", **user, AccessKeyId=key["AccessKeyId"])
+
+    def remove_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> None:
+        """Delete an access key, if it exists."""
+        user = {"UserName": name} if name else {}
+        _delete_if_exists(_client("iam", root, until), "delete_access_key", **user, AccessKeyId=key_id)
+
+
+def _created_at(key: Mapping[str, Any]) -> float:
+    created: datetime = key["CreateDate"]
+    return created.astimezone(UTC).timestamp()
+
+
+def _new_key(iam: Any, name: str) -> AccessKey:
+    key = _call(iam, "create_access_key", **({"UserName": name} if name else {}))["AccessKey"]
+    return AccessKey(key["AccessKeyId"], key["SecretAccessKey"])
+
+
+def _merge_policies(documents: Collection[str]) -> str:
+    """Merge policy documents into one that contains all their statements."""
+    if len(documents) == 1:
+        return next(iter(documents))
+    statements: list[Any] = []
+    for document in documents:
+        statement = json.loads(document).get("Statement", [])
+        statements += statement if isinstance(statement, list) else [statement]
+    return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"))
+
+
+def _call_sts(root: RootConfig, operation: str, until: Deadline, more: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Call STS at the configured endpoint, or at the first reachable fallback endpoint."""
+    endpoints = [(root.sts_endpoint, root.sts_region or root.region)]
+    endpoints += zip(root.sts_fallback_endpoints, root.sts_fallback_regions, strict=True)
+    first_error: NothingDone | None = None
+    for endpoint, region in endpoints:
+        config = msgspec.structs.replace(root, sts_endpoint=endpoint, sts_region=region)
+        try:
+            response: Mapping[str, Any] = _call(_client("sts", config, until), operation, **more)
+        except NothingDone as error:
+            if not isinstance(error.error, Unavailable):
+                raise
+            first_error = first_error or error
+        else:
+            return response
+    assert first_error is not None, "there is one place at least"
+    raise first_error
+
+
+@functools.cache
+def _session() -> Any:
+    """Return the shared botocore session. It caches service descriptions, but not the configured keys."""
+    try:
+        import botocore.session
+    except ImportError:
+        raise FailedPrecondition(
+            "botocore is not installed on this node: run pip install 'holdfast-secrets[aws]' on every node"
+        ) from None
+    for name in ("botocore", "urllib3"):
+        logging.getLogger(name).setLevel(logging.WARNING)  # lower levels log requests and responses
+    return botocore.session.Session()
+
+
+def _client(service: str, root: RootConfig, until: Deadline) -> Any:
+    """Create a client that sends no request after the deadline."""
+    session = _session()
+    from botocore import exceptions
+    from botocore.config import Config
+
+    left_s = until.remaining_s()
+    endpoint = root.iam_endpoint if service == "iam" else root.sts_endpoint
+    region = (root.sts_region if service == "sts" else "") or root.region or None
+    config = Config(
+        connect_timeout=min(_CONNECT_S, left_s),
+        read_timeout=min(_READ_S, left_s),
+        retries={"total_max_attempts": 1},  # a retry would hide whether the first attempt took effect
+        parameter_validation=False,  # validation errors quote the invalid value
+    )
+    try:
+        with _client_lock:
+            client = session.create_client(
+                service,
+                region_name=region or session.get_config_variable("region") or "us-east-1",
+                endpoint_url=endpoint or None,
+                aws_access_key_id=root.access_key or None,
+                aws_secret_access_key=root.secret_key or None,
+                config=config,
+            )
+    except (exceptions.BotoCoreError, ValueError) as error:
+        raise NothingDone(
+            FailedPrecondition(f"cannot create an AWS client ({type(error).__name__}): check region in config/root")
+        ) from None
+
+    def in_time(**_: Any) -> None:
+        until.remaining_s()
+
+    client.meta.events.register("before-send", in_time)
+    return client
+
+
+def _call(client: Any, operation: str, **arguments: Any) -> Any:
+    from botocore import exceptions
+
+    try:
+        return getattr(client, operation)(**arguments)
+    except exceptions.ClientError as error:
+        raise _translate_error(str(error.response.get("Error", {}).get("Code", ""))) from None
+    except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
+        raise NothingDone(
+            FailedPrecondition("no AWS credentials are configured: write access_key and secret_key to config/root")
+        ) from None
+    except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError, exceptions.ProxyConnectionError):
+        raise NothingDone(
+            Unavailable("AWS cannot be reached: check the node's network and the endpoints in config/root")
+        ) from None
+    except exceptions.BotoCoreError as error:
+        raise Unavailable(f"AWS did not respond ({describe_failure(error)}): retry") from None
+
+
+def _translate_error(code: str) -> Exception:
+    safe_code = code if code.isascii() and code.replace(".", "").isalnum() and len(code) <= 64 else "an unknown error"
+    if code in _THROTTLED:
+        return NothingDone(Overloaded("AWS is throttling requests: retry in a moment"))
+    if code in _FAILED:
+        return Unavailable(f"AWS is temporarily unavailable ({safe_code}): retry later")
+    return _AwsRejected(safe_code)
+
+
+class _AwsRejected(NothingDone):
+    """AWS rejected the request. `code` is the AWS error code."""
+
+    def __init__(self, code: str) -> None:
+        what = f"AWS rejected the request ({code}): check the role and the permissions of the key in config/root"
+        super().__init__(FailedPrecondition(what))
+        self.code = code
+
+
+def _delete_if_exists(iam: Any, removal: str, **arguments: Any) -> None:
+    """Call a delete operation, ignoring NoSuchEntity."""
+    with _ignore_not_found():
+        _call(iam, removal, **arguments)
+
+
+def _list_if_exists(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:
+    """Return all items of a list operation, or an empty list if the entity does not exist."""
+    items: list[Any] = []
+    with _ignore_not_found():
+        items += _list_all(iam, operation, members, **arguments)
+    return items
+
+
+def _list_all(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:
+    """Return the items of a paginated list operation, stopping once there are 1000 or more."""
+    page = _call(iam, operation, **arguments)
+    items = list(page[members])
+    while page.get("IsTruncated") and len(items) < 1000:
+        page = _call(iam, operation, Marker=page["Marker"], **arguments)
+        items += page[members]
+    return items
+
+
+@contextlib.contextmanager
+def _ignore_not_found() -> Iterator[None]:
+    try:
+        yield
+    except _AwsRejected as error:
+        if error.code != _NOT_FOUND:
+            raise

@@ -1,0 +1,135 @@
+"""Static roles: existing IAM users whose access keys are rotated on a schedule.
+
+The previous key stays valid until the next rotation, so clients that still use it keep working.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import (
+    Act,
+    Duration,
+    Field,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
+from holdfast.core.plugin.acting import ActContext, Deadline, Threads
+from holdfast.core.plugin.helpers.credentials import static_roles
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.records import find
+from holdfast.core.plugin.times import rfc3339_of
+from holdfast.engines.aws.client import AwsClient
+from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole
+from holdfast.proto.errors import FailedPrecondition
+
+_PARAMETERS: Mapping[str, Field] = {
+    "username": Text("The name of an existing IAM user. Cannot be changed later.", default=None),
+    "rotation_period": Duration("The interval between key rotations: at least a minute."),
+}
+
+
+class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
+    """Handles `static-roles` and `static-creds`."""
+
+    period_s_min = 60
+
+    def __init__(self, cloud: AwsClient, threads: Threads) -> None:
+        super().__init__(STATIC, StaticRole)
+        self._cloud = cloud
+        self._threads = threads
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the routes for static roles."""
+        return (
+            *self.record_paths(
+                OperationSpec(self.write, "Create the static role, or update its rotation period.", _PARAMETERS),
+                "A static role: an existing IAM user whose access key is rotated periodically.",
+                several="Static roles.",
+                deletion="Delete the static role and its access key, but not the IAM user.",
+            ),
+            PathSpec(
+                "static-creds/{name}",
+                {Operation.READ: OperationSpec(self.creds, "Read the current access key.")},
+                "The credentials of a static role.",
+                captures=self.captures,
+            ),
+        )
+
+    def shown(self, name: str, record: StaticRole) -> dict[str, Any]:
+        return {"name": name, "username": record.username, "rotation_period": record.rotation_period}
+
+    async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Return the role's current access key."""
+        role = await self.existing(ctx, view)
+        if not role.password:
+            raise FailedPrecondition("the access key has not been created yet: check static-roles/<name>")
+        return Response(data=self._given(role, ctx.now.timestamp()))
+
+    def _given(self, role: StaticRole, now: float) -> dict[str, Any]:  # noqa: ARG002
+        key_id, secret = role.key
+        expiration = rfc3339_of(role.rotated + role.rotation_period)
+        return {"access_key": key_id, "secret_key": secret, "expiration": expiration}
+
+    async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Create a static role and its first access key, or update the rotation period."""
+        written = await super().write(ctx, view)
+        return msgspec.structs.replace(written, data=(await self.read(ctx, view)).data)
+
+    async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Delete the role's access keys, then the role."""
+        name = ctx.fields["name"]
+        role = await self.find(ctx, view)
+        if role is None:
+            return Response()
+        if role.next_password and not role.tries:
+            raise FailedPrecondition("a rotation of this key is in progress: retry in a minute")
+        root = await self._system(view, role)
+
+        async def do(context: ActContext) -> None:
+            if role.next_password:  # a failed rotation may have left an orphaned key
+                known = (role.key[0], role.before)
+                await self._threads(
+                    self._cloud.forget_keys, root, role.username, known, role.intended, ctx.now, context.until
+                )
+            for key_id in filter(None, (role.key[0], role.before)):
+                await self._threads(self._cloud.remove_key, root, role.username, key_id, context.until)
+
+        async def record(view: StorageView) -> None:
+            stored = await find(view, f"{STATIC}/{name}", StaticRole)
+            if stored and (stored.password, stored.next_password) != (role.password, role.next_password):
+                raise FailedPrecondition("the key was rotated concurrently: retry")
+            if stored is not None:
+                self._forget(view, name, stored)
+
+        return Response(act=Act(do=do, record=record))
+
+    async def _system(self, view: StorageView, role: StaticRole) -> RootConfig:  # noqa: ARG002
+        return await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+
+    async def _new(self, context: HandlerContext | PeriodicContext, system: RootConfig) -> str:  # noqa: ARG002
+        """Return a placeholder for the pending key, since AWS generates the real one."""
+        return context.random_bytes(16).hex()
+
+    async def _set(
+        self, root: RootConfig, role: StaticRole, password: str, until: Deadline, *, again: datetime | None
+    ) -> str | None:
+        key_id, _ = role.key
+        if again:  # an earlier attempt may have left an orphaned key
+            since = role.intended or role.rotated
+            await self._threads(
+                self._cloud.forget_keys, root, role.username, (key_id, role.before), since, again, until
+            )
+        if password == role.password:
+            return None
+        key = await self._threads(self._cloud.change_key, root, role.username, key_id, until)
+        return f"{key.key_id}:{key.secret}"

@@ -1,0 +1,203 @@
+"""Static roles: existing database users whose passwords are rotated on a schedule or on request."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import (
+    Boolean,
+    Duration,
+    Field,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
+from holdfast.core.plugin.acting import Deadline
+from holdfast.core.plugin.helpers.credentials import schedule, static_roles
+from holdfast.core.plugin.names import names_in, paced
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.times import rfc3339_of
+from holdfast.engines.database.driver import SQL_QUOTE_CHARACTERS, is_sql_safe, render_statements
+from holdfast.engines.database.drivers import Connections, check_allowed
+from holdfast.engines.database.passwords import new_password
+from holdfast.engines.database.records import (
+    CONFIG,
+    STATIC,
+    Config,
+    Statements,
+    StaticRole,
+    connection,
+    find,
+)
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+
+_PERIOD_S_MIN, _WINDOW_S_MIN = 5, 3600
+
+_PARAMETERS: Mapping[str, Field] = {
+    "db_name": Text("The name of the connection under config/.", default=None),
+    "username": Text("The name of an existing database user. Cannot be changed later.", default=None),
+    "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),
+    "rotation_schedule": Text(
+        'The rotation schedule, as a cron expression in UTC, such as "0 3 * * SAT".', default=None
+    ),
+    "rotation_window": Duration("How long after the scheduled time a rotation may still start: at least an hour."),
+    "rotation_statements": Statements(
+        "The SQL statements that set the password of {{name}} to {{password}}. If omitted, built-in statements"
+        " are used."
+    ),
+    "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
+    "skip_import_rotation": Boolean(
+        "Do not rotate the password when the role is created, but only when it is first due.", default=None
+    ),
+}
+
+
+class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
+    """Handles `static-roles`, `static-creds` and `rotate-role`."""
+
+    def __init__(self, connections: Connections) -> None:
+        super().__init__(STATIC, StaticRole)
+        self._connections = connections
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the routes for static roles."""
+        return (
+            *self.record_paths(
+                OperationSpec(
+                    self.write, "Create or update the static role. Omitted parameters keep their values.", _PARAMETERS
+                ),
+                "A static role: an existing user whose password is rotated periodically.",
+                several="Static roles.",
+                deletion="Delete the static role, but not the database user.",
+            ),
+            PathSpec(
+                "static-creds/{name}",
+                {Operation.READ: OperationSpec(self.creds, "Read the current credentials.")},
+                "The credentials of a static role.",
+                captures=self.captures,
+            ),
+            PathSpec(
+                "rotate-role/{name}",
+                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the password now.")},
+                "Rotates the password of a static role.",
+                captures=self.captures,
+            ),
+        )
+
+    async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """List the static roles, with the error of each role whose rotation is failing."""
+        names, warnings = await names_in(ctx, view, STATIC)
+        roles = {name: await find(view, STATIC, name, StaticRole) async for name in paced(names)}
+        failing = {name: {"rotation_problem": role.problem} for name, role in roles.items() if role and role.tries}
+        return Response(data={"keys": names, **({"key_info": failing} if failing else {})}, warnings=warnings)
+
+    def shown(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
+        """Describe a static role in Vault's format."""
+        return {
+            "db_name": record.db_name,
+            "username": record.username,
+            "credential_type": record.credential_type,
+            "rotation_statements": list(record.rotation_statements),
+            "skip_import_rotation": record.skip_import_rotation,
+            "last_vault_rotation": rfc3339_of(record.rotated or None),
+            **_schedule_fields(record),
+        }
+
+    def _given(self, role: StaticRole, now: float) -> dict[str, Any]:
+        return {
+            "username": role.username,
+            "password": role.password,
+            "last_vault_rotation": rfc3339_of(role.rotated),
+            "ttl": max(0, int(schedule.change_at(role, now) - now)),
+            **_schedule_fields(role),
+        }
+
+    def _changed(self, before: StaticRole | None, sent: Mapping[str, Any]) -> StaticRole:
+        return _new_role(sent) if before is None else _changed(before, sent)
+
+    async def _admit(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,
+        before: StaticRole | None,  # noqa: ARG002
+        after: StaticRole,
+    ) -> bool:
+        config = await connection(view, after.db_name)
+        check_allowed(config, ctx.fields["name"])
+        if after.username == config.username:
+            raise InvalidArgument(
+                "the engine itself connects as this user: use rotate-root/<name> instead", field="username"
+            )
+        return after.skip_import_rotation
+
+    def _account(self, role: StaticRole) -> str:
+        return f"{role.db_name}/{role.username}"
+
+    async def _system(self, view: StorageView, role: StaticRole) -> Config:
+        config = await find(view, CONFIG, role.db_name, Config)
+        if config is None:
+            raise FailedPrecondition("the role's connection no longer exists")
+        return config
+
+    async def _new(self, context: HandlerContext | PeriodicContext, system: Config) -> str:
+        return await new_password(context, system)
+
+    async def _set(
+        self,
+        system: Config,
+        role: StaticRole,
+        password: str,
+        until: Deadline,
+        /,
+        *,
+        again: datetime | None,  # noqa: ARG002
+    ) -> None:
+        texts = role.rotation_statements or ((await self._connections.driver(system.plugin_name)).rotation,)
+        values = {"name": role.username, "username": role.username, "password": password}
+        await self._connections.run(system, render_statements(texts, values), until)
+
+
+def _new_role(sent: Mapping[str, Any]) -> StaticRole:
+    for needed in ("db_name", "username"):
+        if not sent.get(needed):
+            raise InvalidArgument(f"{needed} is missing", field=needed)
+    if not is_sql_safe(sent["username"]):
+        raise InvalidArgument(f"username must not contain any of {' '.join(SQL_QUOTE_CHARACTERS)}", field="username")
+    if not sent.get("rotation_period") and not sent.get("rotation_schedule"):
+        raise InvalidArgument("send rotation_period or rotation_schedule", field="rotation_period")
+    return _changed(StaticRole(username=sent["username"], db_name=sent["db_name"]), sent)
+
+
+def _changed(role: StaticRole, sent: Mapping[str, Any]) -> StaticRole:
+    """Return the role with the request's parameters applied. Raises InvalidArgument."""
+    if sent.get("username", role.username) != role.username:
+        raise InvalidArgument("the username of a static role cannot be changed: create another role", field="username")
+    if sent.get("rotation_period") and sent.get("rotation_schedule"):
+        raise InvalidArgument("send rotation_period or rotation_schedule, not both", field="rotation_period")
+    if "rotation_period" in sent and sent["rotation_period"] < _PERIOD_S_MIN:
+        raise InvalidArgument(f"rotation_period must be {_PERIOD_S_MIN} seconds or more", field="rotation_period")
+    if sent.get("rotation_window") and sent["rotation_window"] < _WINDOW_S_MIN:
+        raise InvalidArgument(f"rotation_window must be {_WINDOW_S_MIN} seconds or more", field="rotation_window")
+    if sent.get("rotation_schedule"):
+        schedule.check(sent["rotation_schedule"])
+        sent = {**sent, "rotation_period": 0}
+    elif sent.get("rotation_period"):
+        sent = {**sent, "rotation_schedule": "", "rotation_window": 0}
+    if sent.get("rotation_window") and not sent.get("rotation_schedule", role.rotation_schedule):
+        raise InvalidArgument("rotation_window requires rotation_schedule", field="rotation_window")
+    return msgspec.structs.replace(role, **sent)
+
+
+def _schedule_fields(role: StaticRole) -> dict[str, Any]:
+    if role.rotation_period:
+        return {"rotation_period": role.rotation_period}
+    window = {"rotation_window": role.rotation_window} if role.rotation_window else {}
+    return {"rotation_schedule": role.rotation_schedule, **window}

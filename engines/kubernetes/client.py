@@ -1,0 +1,139 @@
+"""The client for the Kubernetes API server.
+
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.core.plugin.helpers.http_json import Server, quoted
+from holdfast.engines.kubernetes.manifests import matches_selector
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
+
+ROLE, CLUSTER_ROLE = "Role", "ClusterRole"
+
+_REVIEW = "authorization.k8s.io/v1/selfsubjectaccessreviews"
+_RBAC = "rbac.authorization.k8s.io"
+_MANAGED_BY = {"app.kubernetes.io/managed-by": "Holdfast"}
+
+
+class Config(msgspec.Struct, frozen=True, kw_only=True):
+    """The connection to the API server, with Vault's fields."""
+
+    format: int = 1
+    kubernetes_host: str
+    kubernetes_ca_cert: str = ""
+    service_account_jwt: str = ""
+
+    def __repr__(self) -> str:
+        return "<Config>"
+
+
+class Account(msgspec.Struct, frozen=True, kw_only=True):
+    """A service account and the RBAC objects to create for it.
+
+    role: the name of the role to bind; empty for an existing service account.
+    kind: the kind of that role, ROLE or CLUSTER_ROLE.
+    rules: the role's rules, if the role is generated too.
+    everywhere: whether to create a ClusterRoleBinding instead of a RoleBinding.
+    """
+
+    namespace: str
+    name: str
+    role: str = ""
+    kind: str = ROLE
+    rules: tuple[dict[str, Any], ...] = ()
+    everywhere: bool = False
+    labels: dict[str, str] = {}
+    annotations: dict[str, str] = {}
+
+
+class KubernetesClient:
+    """The Kubernetes operations that the engine uses."""
+
+    def check(self, config: Config, until: Deadline) -> None:
+        """Raise an error unless the configured token can create service account tokens."""
+        attributes = {"verb": "create", "resource": "serviceaccounts", "subresource": "token"}
+        review = {"spec": {"resourceAttributes": attributes}}
+        response = _server(config).ask("POST", f"/apis/{_REVIEW}", review, until=until).data
+        if not (response.get("status") or {}).get("allowed"):
+            raise FailedPrecondition("the API server does not let service_account_jwt create serviceaccounts/token")
+
+    def token(
+        self, config: Config, account: Account, audiences: tuple[str, ...], ttl_s: int, selector: str, until: Deadline
+    ) -> str:
+        """Request a token for a service account, first creating the account and its RBAC objects if it has a role.
+
+        `selector` is a label selector that the namespace must match; empty allows any namespace.
+        """
+        server, tokens = _server(config), list[str]()
+        if selector:
+            namespace = server.ask("GET", f"/api/v1/namespaces{quoted(account.namespace)}", until=until).data
+            if not matches_selector(selector, namespace.get("metadata", {}).get("labels") or {}):
+                message = "the role does not allow this namespace: see allowed_kubernetes_namespace_selector"
+                raise NothingDone(InvalidArgument(message, field="kubernetes_namespace"))
+        spec: dict[str, Any] = {"expirationSeconds": ttl_s} | ({"audiences": list(audiences)} if audiences else {})
+
+        def ask_for_it() -> None:
+            path = f"{_service_accounts_path(account)}{quoted(account.name)}/token"
+            status = server.ask("POST", path, {"spec": spec}, until=until).data.get("status") or {}
+            if not status.get("token"):
+                raise Unavailable("the Kubernetes API server returned no token")
+            tokens.append(str(status["token"]))
+
+        in_order(
+            *(partial(server.ask, "POST", path, body, until=until) for path, body in _objects(account)), ask_for_it
+        )
+        return tokens[0]
+
+    def remove(self, config: Config, account: Account, until: Deadline) -> None:
+        """Delete the objects created for an account, ignoring missing ones. This also invalidates its tokens."""
+        server = _server(config)
+        for path, body in _objects(account):
+            name = quoted(body["metadata"]["name"])
+            server.ask("DELETE", f"{path}{name}", until=until, taken=(404,))
+
+
+def for_revocation(account: Account) -> Account:
+    """Reduce an account to the fields needed to delete its objects."""
+    rules: tuple[dict[str, Any], ...] = ({},) if account.rules else ()
+    return msgspec.structs.replace(account, rules=rules, labels={}, annotations={})
+
+
+def _service_accounts_path(account: Account) -> str:
+    return f"/api/v1/namespaces{quoted(account.namespace)}/serviceaccounts"
+
+
+def _objects(account: Account) -> list[tuple[str, dict[str, Any]]]:
+    """Return the collection path and manifest of each object to create for an account, in creation order."""
+    if not account.role:
+        return []
+    namespace = f"/apis/{_RBAC}/v1/namespaces{quoted(account.namespace)}"
+    cluster_scope = f"/apis/{_RBAC}/v1"
+    metadata: Mapping[str, Any] = {
+        "name": account.name,
+        "labels": {**account.labels, **_MANAGED_BY},
+        "annotations": account.annotations,
+    }
+    binding = {
+        "metadata": metadata,
+        "roleRef": {"apiGroup": _RBAC, "kind": account.kind, "name": account.role},
+        "subjects": [{"kind": "ServiceAccount", "name": account.name, "namespace": account.namespace}],
+    }
+    objects: list[tuple[str, dict[str, Any]]] = [(_service_accounts_path(account), {"metadata": metadata})]
+    if account.rules:
+        path = f"{cluster_scope}/clusterroles" if account.kind == CLUSTER_ROLE else f"{namespace}/roles"
+        objects.append((path, {"metadata": metadata, "rules": list(account.rules)}))
+    path = f"{cluster_scope}/clusterrolebindings" if account.everywhere else f"{namespace}/rolebindings"
+    return [*objects, (path, binding)]
+
+
+def _server(config: Config) -> Server:
+    headers = {"Authorization": f"Bearer {config.service_account_jwt}"}
+    return Server("the Kubernetes API server", config.kubernetes_host, config.kubernetes_ca_cert, headers)

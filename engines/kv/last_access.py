@@ -1,0 +1,34 @@
+"""The date on which a secret's value was last read, for protocols that report it.
+
+accessed/<id>   the date as an ordinal; a separate record, so that a read does not modify the secret
+
+Only the first read of each day writes the record.
+"""
+
+from __future__ import annotations
+
+from datetime import date, datetime
+
+from holdfast.core.plugin import StorageView
+from holdfast.engines.kv.secret import Secret
+
+_FOLDER = "accessed"
+
+
+async def record_access(view: StorageView, secret: Secret, now: datetime) -> None:
+    """Record that the secret was read today."""
+    today, path = str(now.date().toordinal()).encode(), f"{_FOLDER}/{secret.id}"
+    if secret.id and await view.get(path) != today:
+        view.put(path, today)
+
+
+async def last_access_date(view: StorageView, secret: Secret) -> str:
+    """Return the last access date as YYYY-MM-DD, or "" if the secret was never read."""
+    day = await view.get(f"{_FOLDER}/{secret.id}") if secret.id else None
+    return "" if day is None else date.fromordinal(int(day)).isoformat()
+
+
+def delete_access_date(view: StorageView, secret: Secret) -> None:
+    """Delete the secret's last access date."""
+    if secret.id:
+        view.delete(f"{_FOLDER}/{secret.id}")

@@ -1,0 +1,28 @@
+"""Encryption of secret data with a transit key, in addition to the barrier.
+
+The transit engine is called on behalf of the caller, so reading the secret requires permission to decrypt with its key.
+"""
+
+from __future__ import annotations
+
+import base64
+
+from holdfast.core.plugin import HandlerContext, Operation
+
+
+async def transit_encrypt(ctx: HandlerContext, key: str, data: bytes) -> bytes:
+    """Encrypt data with the transit key "<mount>/<name>". Return it unchanged if `key` is empty."""
+    return await _call_transit(ctx, "encrypt", key, "plaintext", data) if key else data
+
+
+async def transit_decrypt(ctx: HandlerContext, key: str, record: bytes) -> bytes:
+    """Decrypt a record with the transit key "<mount>/<name>". Return it unchanged if `key` is empty."""
+    return await _call_transit(ctx, "decrypt", key, "ciphertext", record) if key else record
+
+
+async def _call_transit(ctx: HandlerContext, what: str, key: str, member: str, data: bytes) -> bytes:
+    mount, _, name = key.rpartition("/")
+    encrypts = what == "encrypt"
+    payload = base64.b64encode(data).decode() if encrypts else data.decode()
+    response = await ctx.elsewhere(Operation.UPDATE, f"{mount}/{what}/{name}", {member: payload})
+    return str(response["ciphertext"]).encode() if encrypts else base64.b64decode(response["plaintext"])

@@ -1,0 +1,81 @@
+"""Change events for watches on versioned secrets. Events never contain secret data.
+
+An event is derived from the secret's state after the change, so changes that are applied together produce one event.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+
+import msgspec
+
+from holdfast.core.plugin import StorageView
+from holdfast.engines.kv.secret import Secret
+from holdfast.engines.kv.unversioned import is_unversioned
+from holdfast.proto.errors import Corruption
+
+
+class ChangeKind(enum.Enum):
+    """The kind of a change event."""
+
+    WRITTEN = "written"
+    """A new version was written."""
+    DELETED = "deleted"
+    """The current version was soft-deleted."""
+    DESTROYED = "destroyed"
+    """A version's data was permanently destroyed or, if the event has no version, the whole secret was."""
+    METADATA = "metadata"
+    """Any other change: to settings or older versions, or an undelete."""
+
+
+@dataclass(frozen=True)
+class SecretChange:
+    """A change event.
+
+    path: relative to the mount.
+    version: the version that `kind` refers to, or 0 if the secret no longer exists.
+    """
+
+    path: str = field(repr=False)
+    kind: ChangeKind
+    version: int
+
+
+class WatchedSecrets:
+    """The `Subject` of watches on versioned secrets."""
+
+    def record(self, path: str) -> str:
+        return f"meta/{path}" if path else "meta"
+
+    async def describe(
+        self, view: StorageView, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime
+    ) -> SecretChange:
+        record = await view.get(self.record(path))
+        if record is None:
+            return SecretChange(path, ChangeKind.DESTROYED, 0)
+        if is_unversioned(record):  # an unversioned secret counts as version 1
+            return SecretChange(path, ChangeKind.WRITTEN, 1)
+        try:
+            secret = Secret.decode(record)
+        except (msgspec.MsgspecError, ValueError):
+            raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
+        if secret.gone(now):
+            return SecretChange(path, ChangeKind.DESTROYED, 0)
+        if secret.deleted is not None:
+            return SecretChange(path, ChangeKind.DELETED, secret.current)
+        if changed_below is None:  # the changed records are unknown, so the current version may be new
+            changed = [secret.current]
+        else:
+            changed = [int(name) for name in changed_below(f"versions/{secret.id}")]
+        current = secret.version(0)
+        deleted = current is not None and current.deleted(now)
+        for number in sorted(changed, reverse=True):
+            version = secret.versions.get(number)
+            if version is not None and version.destroyed:
+                return SecretChange(path, ChangeKind.DESTROYED, number)
+            if version is not None and not (deleted and number == secret.current):
+                return SecretChange(path, ChangeKind.WRITTEN, number)
+        return SecretChange(path, ChangeKind.DELETED if deleted else ChangeKind.METADATA, secret.current)

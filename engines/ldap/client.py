@@ -1,0 +1,177 @@
+"""The LDAP client, built on ldap3 (the `ldap` extra).
+
+Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
+Errors include only the LDAP result name, because the server's message may quote a value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from holdfast.common.tls import describe_failure
+from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.core.plugin.helpers.ldap import open_connection
+from holdfast.engines.ldap.ldif import Step
+from holdfast.engines.ldap.records import Config
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+
+SCHEMAS = ("openldap", "ad", "racf")
+
+_TIMEOUT_S = 10
+"""The maximum timeout for one server, which leaves time to try the next URL."""
+
+_NOT_FOUND = ("noSuchObject", "noSuchAttribute")
+"""The LDAP results that mean that the entry or attribute to delete does not exist."""
+
+
+class LdapClient:
+    """The LDAP operations that the engine uses."""
+
+    def run(self, config: Config, steps: Sequence[Step], until: Deadline, *, undoing: bool = False) -> None:
+        """Apply LDIF operations in order. With `undoing`, a missing entry or attribute is not an error."""
+        with _connected(config, until) as connection:
+            in_order(*(_bind_step(connection, step, until, undoing=undoing) for step in steps))
+
+    def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
+        """Set an account's password. If `dn` is empty, the account is looked up by username."""
+        with _connected(config, until) as connection:
+            until.remaining_s()
+            _replace_password(connection, config, dn or _find_dn(connection, config, username), password)
+
+
+def _bind_step(connection: Any, step: Step, until: Deadline, *, undoing: bool) -> Callable[[], None]:
+    def do() -> None:
+        until.remaining_s()
+        try:
+            with _translate_errors():
+                if step.how == "add":
+                    connection.add(step.dn, attributes={name: list(values) for _, name, values in step.changes})
+                elif step.how == "delete":
+                    connection.delete(step.dn)
+                else:
+                    changes: dict[str, list[Any]] = {}
+                    for how, name, values in step.changes:
+                        changes.setdefault(name, []).append((f"MODIFY_{how.upper()}", list(values)))
+                    connection.modify(step.dn, changes)
+        except _LdapRejected as error:
+            if not undoing or error.code not in _NOT_FOUND:
+                raise
+
+    return do
+
+
+def _replace_password(connection: Any, config: Config, dn: str, password: str) -> None:
+    """Replace the password attribute that the configured schema uses."""
+    if config.schema == "ad":
+        attributes = {"unicodePwd": f'"{password}"'.encode("utf-16-le")}
+    elif config.schema == "racf":
+        attribute = "racfPassword" if len(password) <= 8 else "racfPassPhrase"
+        attributes = {attribute: password.encode(), "racfAttributes": b"noexpired"}
+    else:
+        attributes = {"userPassword": password.encode()}
+    with _translate_errors():
+        connection.modify(dn, {name: [("MODIFY_REPLACE", [value])] for name, value in attributes.items()})
+
+
+def _find_dn(connection: Any, config: Config, username: str) -> str:
+    """Return the DN of the account with this username. Raises NothingDone unless exactly one entry matches."""
+    from ldap3 import NO_ATTRIBUTES, SUBTREE
+    from ldap3.utils.conv import escape_filter_chars
+
+    name = f"{username}@{config.upndomain}" if config.upndomain else username
+    search_filter = f"({config.attribute}={escape_filter_chars(name)})"
+    with _translate_errors():
+        connection.search(config.userdn, search_filter, SUBTREE, attributes=[NO_ATTRIBUTES], size_limit=2)
+    entries = [entry["dn"] for entry in connection.response or () if entry.get("type") == "searchResEntry"]
+    if len(entries) != 1:
+        raise NothingDone(
+            FailedPrecondition(
+                "the directory does not have exactly one account with this name: check userdn and userattr, or"
+                " send its dn"
+            )
+        )
+    return str(entries[0])
+
+
+@contextmanager
+def _connected(config: Config, until: Deadline) -> Iterator[Any]:
+    """Provide a connection that is bound as binddn, trying each URL and password. Raises NothingDone."""
+    try:
+        import ldap3
+        from ldap3.core import exceptions
+    except ImportError:
+        raise NothingDone(
+            FailedPrecondition(
+                "ldap3 is not installed on this node: run pip install 'holdfast-secrets[ldap]' on every node"
+            )
+        ) from None
+    failure: HoldfastError = Unavailable("no directory URL is configured")
+    for url in config.urls():
+        for password in config.passwords:
+            timeout_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
+            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=timeout_s)
+            connection = ldap3.Connection(
+                server,
+                config.binddn,
+                password,
+                receive_timeout=timeout_s,
+                raise_exceptions=True,
+                auto_referrals=False,
+                auto_range=False,
+                check_names=False,
+            )
+            try:
+                open_connection(connection, config)
+                connection.bind()
+            except exceptions.LDAPInvalidCredentialsResult:
+                _close(connection)
+                failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
+                continue
+            except (exceptions.LDAPException, OSError) as error:
+                _close(connection)
+                failure = Unavailable(
+                    f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
+                    " server is running"
+                )
+                break
+            try:
+                yield connection
+            finally:
+                _close(connection)
+            return
+    raise NothingDone(failure)
+
+
+def _close(connection: Any) -> None:
+    sock = connection.socket
+    with suppress(Exception):
+        connection.unbind()
+    if sock is not None:  # ldap3 leaves the socket open if connecting fails
+        sock.close()
+
+
+class _LdapRejected(NothingDone):
+    """The directory rejected the operation. `code` is the LDAP result name."""
+
+    def __init__(self, code: str) -> None:
+        super().__init__(
+            FailedPrecondition(
+                f"the directory rejected the operation ({code}): check the role and the permissions of binddn"
+            )
+        )
+        self.code = code
+
+
+@contextmanager
+def _translate_errors() -> Iterator[None]:
+    from ldap3.core import exceptions
+
+    try:
+        yield
+    except exceptions.LDAPOperationResult as error:
+        code = str(error.description or "")
+        raise _LdapRejected(code if code.isalnum() else "an unknown result") from None
+    except (exceptions.LDAPException, OSError) as error:
+        raise Unavailable(f"the directory did not respond ({type(error).__name__}): check that it is healthy") from None

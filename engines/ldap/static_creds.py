@@ -1,0 +1,118 @@
+"""Static roles: existing accounts whose passwords are rotated on a schedule or on request."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+from holdfast.core.plugin import (
+    Boolean,
+    Duration,
+    Field,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    StorageView,
+    Text,
+)
+from holdfast.core.plugin.acting import Deadline, Threads
+from holdfast.core.plugin.helpers.credentials import static_roles
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.times import rfc3339_of
+from holdfast.engines.ldap.client import LdapClient
+from holdfast.engines.ldap.records import (
+    STATIC,
+    Config,
+    StaticRole,
+    load_config,
+    new_password,
+)
+
+_PARAMETERS: Mapping[str, Field] = {
+    "username": Text("The name of an existing account. Cannot be changed later.", default=None),
+    "dn": Text("The DN of the account. If omitted, the account is searched for by username.", default=None),
+    "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),
+    "skip_import_rotation": Boolean(
+        "Do not rotate the password when the role is created, but only when it is first due.", default=None
+    ),
+}
+
+
+class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
+    """Handles `static-role`, `static-cred` and `rotate-role`."""
+
+    def __init__(self, directory: LdapClient, threads: Threads, name: str) -> None:
+        super().__init__(STATIC, StaticRole, name, tree=True)
+        self._directory = directory
+        self._threads = threads
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the routes for static roles."""
+        return (
+            *self.record_paths(
+                OperationSpec(
+                    self.write, "Create or update the static role. Omitted parameters keep their values.", _PARAMETERS
+                ),
+                "A static role: an existing account whose password is rotated periodically.",
+                deletion="Delete the static role, but not the account.",
+            ),
+            PathSpec(
+                "static-cred/{name...}",
+                {Operation.READ: OperationSpec(self.creds, "Read the current credentials.")},
+                "The credentials of a static role.",
+                captures=self.captures,
+            ),
+            PathSpec(
+                "rotate-role/{name...}",
+                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the password now.")},
+                "Rotates the password of a static role.",
+                captures=self.captures,
+            ),
+        )
+
+    def shown(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
+        return {
+            "username": record.username,
+            "dn": record.dn,
+            "rotation_period": record.rotation_period,
+            "last_vault_rotation": rfc3339_of(record.rotated or None),
+        }
+
+    def _account(self, role: StaticRole) -> str:
+        return role.username.casefold()  # LDAP names are case-insensitive
+
+    def _given(self, role: StaticRole, now: float) -> dict[str, Any]:
+        ttl_s = max(0, int(role.rotated + role.rotation_period - now))
+        return {**self.shown("", role), "password": role.password, "last_password": role.last_password, "ttl": ttl_s}
+
+    async def _admit(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,
+        before: StaticRole | None,
+        after: StaticRole,  # noqa: ARG002
+    ) -> bool:
+        if before is not None:
+            return False
+        config, skips = await load_config(view), ctx.data["skip_import_rotation"]
+        return config.skip_static_role_import_rotation if skips is None else skips
+
+    async def _system(self, view: StorageView, role: StaticRole) -> Config:  # noqa: ARG002
+        return await load_config(view)
+
+    async def _new(self, context: HandlerContext | PeriodicContext, system: Config) -> str:
+        return await new_password(context, system)
+
+    async def _set(
+        self,
+        system: Config,
+        role: StaticRole,
+        password: str,
+        until: Deadline,
+        /,
+        *,
+        again: datetime | None,  # noqa: ARG002
+    ) -> None:
+        await self._threads(self._directory.set_password, system, role.username, role.dn, password, until)

@@ -1,0 +1,47 @@
+"""The ACME revoke-cert endpoint (RFC 8555, 7.6)."""
+
+from __future__ import annotations
+
+from cryptography import x509
+
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys
+from holdfast.engines.pki import revocation as revoking
+from holdfast.engines.pki.acme import jws
+from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse
+from holdfast.engines.pki.acme.problems import Problem, malformed
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+
+_REASONS = (0, 1, 2, 3, 4, 5, 6, 8, 9, 10)
+"""The reason codes of RFC 5280. They are accepted, but not included in CRLs."""
+
+
+async def revoke(asked: AcmeRequest) -> AcmeResponse:
+    """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
+    payload = asked.message.members()
+    der = jws.decode_base64url(payload.get("certificate"), "certificate")
+    if payload.get("reason", 0) not in _REASONS:
+        raise Problem("badRevocationReason", "reason is not a revocation reason of RFC 5280")
+    try:
+        certificate = x509.load_der_x509_certificate(der)
+        serial, record = await revoking.find_certificate(asked.view, forms.pem(der))
+        if record.certificate != der:  # a different certificate with the same serial number
+            raise InvalidArgument("another certificate")
+    except (*forms.PARSE_ERRORS, InvalidArgument, FailedPrecondition):
+        raise malformed(
+            "the certificate cannot be parsed, or is not a leaf certificate that this mount issued"
+        ) from None
+    if asked.account is None:
+        allowed = jws.der_of(asked.key) == keys.public_der(certificate.public_key())
+    else:
+        allowed = bool(record.account) and record.account == asked.account_id
+    if not allowed:
+        raise Problem(
+            "unauthorized",
+            "the request must be signed by the account that ordered the certificate, or with the certificate's key",
+        )
+    if record.revoked:
+        raise Problem("alreadyRevoked", "the certificate is already revoked")
+    if record.expires > asked.now:
+        await revoking.record_revocation(asked.view, serial, record, asked.ctx.now)
+    return AcmeResponse(b"")

@@ -1,0 +1,275 @@
+"""The endpoints that generate root CAs, keys and intermediate CSRs, and that sign intermediate CAs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+from cryptography import x509
+
+from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import issuers, keys, records
+from holdfast.engines.pki import name_validation as names
+from holdfast.engines.pki import x509_builder as certificates
+from holdfast.engines.pki.issuance import (
+    FORMAT,
+    VALIDITY_FIELDS,
+    format_certificate,
+    format_private_key,
+    read_time,
+    urls_of,
+)
+from holdfast.engines.pki.issue_sign import CSR, ISSUER
+from holdfast.engines.pki.records import Certificate, Issuer, Key
+from holdfast.engines.pki.role import SUBJECT, flag
+from holdfast.engines.pki.x509_builder import SIGNATURE_BITS, CertificateTemplate, SigningCa, Subject, SubjectAltNames
+from holdfast.proto.errors import InvalidArgument
+
+INTERNAL, EXPORTED, EXISTING = "internal", "exported", "existing"
+
+_KEY: Mapping[str, Field] = {
+    "key_type": Text("The type of the new key.", choices=keys.KEY_TYPES, default="rsa"),
+    "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", default=0, maximum=8192),
+    "key_name": Text("The name of the new key."),
+    "key_ref": Text("The id or name of the key to use if the path ends in `existing`.", default="default"),
+    "signature_bits": Integer("The size of the signature's hash in bits. 0 selects it automatically.", default=0),
+    "use_pss": flag("Sign with PSS padding if the key is an RSA key."),
+}
+_LIMITS: Mapping[str, Field] = {
+    "max_path_length": Integer(
+        "The maximum number of intermediate CAs below this CA. -1 means no limit.", minimum=-1, maximum=100, default=-1
+    ),
+    "permitted_dns_domains": Texts("Name constraint: the DNS domains for which the CA may issue certificates."),
+    "not_before_duration": Duration("How far to backdate the certificate's notBefore.", default=30),
+}
+REQUEST: Mapping[str, Field] = {
+    **names.NAME_FIELDS,
+    **SUBJECT,
+    **_KEY,
+    **FORMAT,
+    "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
+}
+ROOT: Mapping[str, Field] = {
+    **names.NAME_FIELDS,
+    **SUBJECT,
+    **_KEY,
+    **FORMAT,
+    **VALIDITY_FIELDS,
+    **_LIMITS,
+    "issuer_name": Text("The name of the new issuer."),
+}
+INTERMEDIATE: Mapping[str, Field] = {
+    "csr": CSR,
+    "issuer_ref": ISSUER,
+    **names.NAME_FIELDS,
+    **SUBJECT,
+    **FORMAT,
+    **VALIDITY_FIELDS,
+    **_LIMITS,
+    "use_csr_values": Boolean("Take the subject and the alternative names from the CSR.", default=False),
+    "signature_bits": _KEY["signature_bits"],
+    "use_pss": _KEY["use_pss"],
+}
+
+
+async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
+    """Generate a self-signed root CA."""
+    data = ctx.data
+    key_id, private = await _key(ctx, view)
+    now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
+    plan = CertificateTemplate(
+        public=keys.public_of(private),
+        subject=_subject(data),
+        names=_names(data),
+        authority=True,
+        serial=records.new_serial(ctx),
+        path_length=_path_length(data),
+        not_before=now - data["not_before_duration"],
+        not_after=_ca_not_after(ctx, warnings),
+        permitted_dns=data["permitted_dns_domains"],
+    )
+    certificate = await ctx.compute(certificates.sign, plan, _self_signer(data, private))
+    issuer_id = await issuers.add(ctx, view, certificate, key_id, data["issuer_name"])
+    issuer = (await records.resolve_issuer(view, issuer_id))[1]
+    body = {**format_certificate(data, certificate, issuer, private if ctx.fields["kind"] == EXPORTED else None)}
+    for name in ("ca_chain", "authority_key_id"):
+        del body[name]
+    identifiers = {
+        "issuer_id": issuer_id,
+        "issuer_name": data["issuer_name"],
+        "key_id": key_id,
+        "key_name": data["key_name"],
+    }
+    _store_certificate(view, plan, certificate, issuer_id, issuer)
+    return Response(data=body | identifiers, warnings=(*warnings, *await _missing_url_warnings(view)))
+
+
+async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
+    """Generate a CSR for an intermediate CA, with a new or existing key."""
+    data = ctx.data
+    key_id, private = await _key(ctx, view)
+    csr = await ctx.compute(
+        _build_csr, _subject(data), _names(data), _self_signer(data, private), data["add_basic_constraints"]
+    )
+    pem = data["format"] != "der"
+    body = {"csr": forms.pem(csr, "CERTIFICATE REQUEST") if pem else forms.to_base64(csr), "key_id": key_id}
+    if ctx.fields["kind"] == EXPORTED:
+        body |= format_private_key(data, private)
+    return Response(data=body)
+
+
+def _build_csr(subject: Subject, asked: SubjectAltNames, authority: SigningCa, constraints: bool) -> bytes:  # noqa: FBT001
+    return certificates.build_csr(subject, asked, authority, constraints=constraints)
+
+
+async def cross_sign(ctx: HandlerContext, view: StorageView) -> Response:
+    """Generate a CSR for an existing key, so that another CA can cross-sign it."""
+    return await generate_csr(msgspec.structs.replace(ctx, fields={**ctx.fields, "kind": EXISTING}), view)
+
+
+async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
+    """Sign the CSR of an intermediate CA with one of the mount's issuers."""
+    data = ctx.data
+    issuer_id, issuer = await records.resolve_issuer(
+        view, ctx.fields.get("issuer") or data["issuer_ref"], "issuing-certificates"
+    )
+    request = forms.read_csr(data["csr"])
+    public = request.public_key()
+    keys.check_public(public, "csr")
+    ca_cert = x509.load_der_x509_certificate(issuer.certificate)
+    warnings: list[str] = []
+    not_after, issuer_not_after = _ca_not_after(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
+    if not_after > issuer_not_after:
+        not_after = issuer_not_after
+        warnings.append("the certificate's validity was shortened so that it expires with its issuer")
+    subject = _subject(data)
+    if not subject.common_name:
+        subject = msgspec.structs.replace(subject, common_name=names.csr_common_name(request))
+    if not (subject.common_name or subject.organization or data["use_csr_values"]):
+        raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")
+    plan = CertificateTemplate(
+        public=keys.public_der(public),
+        authority=True,
+        serial=records.new_serial(ctx),
+        request=forms.csr_der(request) if data["use_csr_values"] else b"",
+        subject=subject,
+        names=names.csr_sans(request) if data["use_csr_values"] else _names(data),
+        path_length=_path_length(data, ca_cert),
+        not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
+        not_after=not_after,
+        permitted_dns=data["permitted_dns_domains"],
+        urls=await urls_of(view, issuer_id, issuer),
+    )
+    authority = SigningCa(
+        certificate=issuer.certificate,
+        private=await records.load_private_key(view, issuer),
+        signature_bits=_signature_bits(data),
+        pss=data["use_pss"],
+    )
+    certificate = await ctx.compute(certificates.sign, plan, authority)
+    _store_certificate(view, plan, certificate, issuer_id, issuer)
+    body = format_certificate(data, certificate, issuer, None)
+    if data["format"] != "der":  # as in Vault, the chain starts with the new CA
+        body["ca_chain"] = [forms.pem(certificate), *body["ca_chain"]]
+    return Response(data=body, warnings=(*warnings, *await _missing_url_warnings(view)))
+
+
+async def generate_key(ctx: HandlerContext, view: StorageView) -> Response:
+    """Generate a key without a certificate."""
+    key_id, private = await _key(ctx, view)
+    body = {"key_id": key_id, "key_name": ctx.data["key_name"], "key_type": ctx.data["key_type"]}
+    return Response(data=body | (format_private_key(ctx.data, private) if ctx.fields["kind"] == EXPORTED else {}))
+
+
+KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits", "key_name")} | {
+    name: FORMAT[name] for name in ("format", "private_key_format")
+}
+
+
+async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
+    """Return the id and the private key of a new or an existing key, as the path specifies."""
+    kind, data = ctx.fields["kind"], ctx.data
+    if kind == EXISTING:
+        index = await records.load_index(view)
+        key_id = records.resolve(index.keys, data["key_ref"], index.key)
+        key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
+        if key is None:
+            raise InvalidArgument("the mount has no such key", field="key_ref")
+        return key_id, key.private
+    if kind not in (INTERNAL, EXPORTED):
+        raise InvalidArgument(
+            "the path must end in internal, exported (which returns the private key once) or existing"
+        )
+    key_type = data["key_type"] or keys.DEFAULT_KEY_TYPE
+    private = await ctx.compute(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"]))
+    return await issuers.add_key(ctx, view, private, data["key_name"]), private
+
+
+def _self_signer(data: Mapping[str, Any], private: bytes) -> SigningCa:
+    return SigningCa(private=private, signature_bits=_signature_bits(data), pss=data["use_pss"])
+
+
+def _signature_bits(data: Mapping[str, Any]) -> int:
+    if data["signature_bits"] not in SIGNATURE_BITS:
+        raise InvalidArgument("signature_bits must be 0, 256, 384 or 512", field="signature_bits")
+    return int(data["signature_bits"])
+
+
+def _subject(data: Mapping[str, Any]) -> Subject:
+    return Subject(
+        common_name=data["common_name"],
+        serial_number=data["serial_number"],
+        user_ids=data["user_ids"],
+        **{name: data[name] for name in SUBJECT},
+    )
+
+
+def _names(data: Mapping[str, Any]) -> SubjectAltNames:
+    return names.parse_requested_sans(data)
+
+
+def _path_length(data: Mapping[str, Any], above: x509.Certificate | None = None) -> int:
+    """Return the requested maximum path length, capped below that of the parent CA `above`."""
+    requested: int = data["max_path_length"]
+    parent_limit = None
+    if above is not None:
+        parent_limit = above.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
+    if parent_limit is None:
+        return requested
+    if parent_limit == 0:
+        raise InvalidArgument(
+            "the issuer cannot sign an intermediate CA: its own maximum path length is 0", field="issuer_ref"
+        )
+    return parent_limit - 1 if requested < 0 else min(requested, parent_limit - 1)
+
+
+def _ca_not_after(ctx: HandlerContext, warnings: list[str]) -> int:
+    """Return the expiry of a CA certificate as a Unix time."""
+    now, max_ttl = int(ctx.now.timestamp()), ctx.mount_max_ttl_s or ctx.longest_ttl_s
+    if ctx.data["not_after"]:
+        return read_time(ctx.data["not_after"])
+    ttl = ctx.data["ttl"] or min(ctx.mount_ttl_s or ctx.longest_ttl_s, max_ttl)
+    if ttl > max_ttl:
+        warnings.append(
+            f"ttl was reduced to the mount's maximum of {max_ttl} seconds: raise it with `holdfast secrets tune"
+            " -max-lease-ttl=...`"
+        )
+    return now + min(ttl, max_ttl)
+
+
+async def _missing_url_warnings(view: StorageView) -> tuple[str, ...]:
+    urls = (await records.load_settings(view)).urls
+    if urls.issuing_certificates or urls.crl_distribution_points or urls.ocsp_servers:
+        return ()
+    return ("certificates will have no CRL or OCSP URLs: write the mount's URLs to config/urls first",)
+
+
+def _store_certificate(
+    view: StorageView, plan: CertificateTemplate, certificate: bytes, issuer_id: str, issuer: Issuer
+) -> None:
+    record = Certificate(
+        certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=plan.not_after
+    )
+    records.save(view, f"certs/{forms.serial_key(plan.serial)}", record)

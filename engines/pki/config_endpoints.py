@@ -1,0 +1,114 @@
+"""The config/urls, config/crl and config/cluster endpoints."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
+from holdfast.core.plugin.times import go_duration
+from holdfast.engines.pki import records
+from holdfast.engines.pki.issuance import URLS
+from holdfast.engines.pki.records import CrlSettings, Settings
+from holdfast.proto.errors import InvalidArgument
+
+URL_FIELDS: Mapping[str, Field] = {
+    **{name: Texts(f"The URLs of the {name.replace('_', ' ')}.", default=None) for name in URLS},
+    "enable_templating": Boolean("Expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs."),
+}
+CRL: Mapping[str, Field] = {
+    "expiry": Duration("The validity period of a CRL."),
+    "disable": Boolean("Serve empty CRLs."),
+    "ocsp_disable": Boolean("Disable the OCSP responder."),
+    "ocsp_expiry": Duration("The validity period of an OCSP response."),
+    "auto_rebuild": Boolean("Rebuild the CRL only shortly before it expires, instead of on each revocation."),
+    "auto_rebuild_grace_period": Duration("How long before its expiry a CRL is rebuilt."),
+    "enable_delta": Boolean("Serve delta CRLs, which list the revocations since the last complete CRL."),
+    "delta_rebuild_interval": Duration("Accepted for compatibility: delta CRLs are always current."),
+    "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", maximum=2**31),
+}
+CLUSTER: Mapping[str, Field] = {
+    "path": Text("The mount's URL, such as https://vault.example.com/v1/pki.", default=None),
+    "aia_path": Text("The mount's URL without TLS, for clients that fetch issuers and CRLs.", default=None),
+}
+_CRL_ATTRIBUTES = {
+    "expiry": "expiry_s",
+    "disable": "disabled",
+    "ocsp_disable": "ocsp_disabled",
+    "ocsp_expiry": "ocsp_expiry_s",
+    "auto_rebuild": "auto_rebuild",
+    "auto_rebuild_grace_period": "grace_s",
+    "enable_delta": "delta",
+    "delta_rebuild_interval": "delta_s",
+}
+
+
+async def read_urls(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the AIA, CRL and OCSP URLs."""
+    urls = (await records.load_settings(view)).urls
+    return Response(data={name: list(getattr(urls, name)) for name in URLS} | {"enable_templating": urls.templating})
+
+
+async def write_urls(ctx: HandlerContext, view: StorageView) -> Response:
+    settings = await records.load_settings(view)
+    changes: dict[str, Any] = {name: ctx.data[name] for name in URLS if ctx.data[name] is not None}
+    if ctx.data["enable_templating"] is not None:
+        changes["templating"] = ctx.data["enable_templating"]
+    for name in URLS:
+        if any("://" not in url and "{{" not in url for url in changes.get(name, ())):
+            raise InvalidArgument(f"{name} must be URLs such as http://ca.example.com/crl", field=name)
+    _store(view, settings, urls=msgspec.structs.replace(settings.urls, **changes))
+    return await read_urls(ctx, view)
+
+
+async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the CRL and OCSP configuration."""
+    config = (await records.load_settings(view)).crl
+    values = {name: getattr(config, attribute) for name, attribute in _CRL_ATTRIBUTES.items()}
+    return Response(
+        data={
+            name: _format_duration(value) if _CRL_ATTRIBUTES[name].endswith("_s") else value
+            for name, value in values.items()
+        }
+    )
+
+
+def _format_duration(seconds: int) -> str:
+    """Format a duration without trailing zero units, such as "72h"."""
+    return re.sub(r"(?<=h)0m$", "", re.sub(r"(?<=m)0s$", "", go_duration(seconds)))
+
+
+async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
+    settings = await records.load_settings(view)
+    changes = {attribute: ctx.data[name] for name, attribute in _CRL_ATTRIBUTES.items() if ctx.data[name] is not None}
+    changed: CrlSettings = msgspec.structs.replace(settings.crl, **changes, since=int(ctx.now.timestamp()))
+    if changed.expiry_s < 60 or changed.ocsp_expiry_s < 60:
+        raise InvalidArgument("expiry and ocsp_expiry must be at least one minute", field="expiry")
+    if changed.auto_rebuild and changed.grace_s >= changed.expiry_s:
+        raise InvalidArgument(
+            "auto_rebuild_grace_period must be shorter than expiry", field="auto_rebuild_grace_period"
+        )
+    if changed.delta and not changed.auto_rebuild:
+        raise InvalidArgument("enable_delta requires auto_rebuild=true", field="enable_delta")
+    _store(view, settings, crl=changed)
+    return await read_crl(ctx, view)
+
+
+async def read_cluster(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the mount's URLs."""
+    settings = await records.load_settings(view)
+    return Response(data={"path": settings.path, "aia_path": settings.aia_path})
+
+
+async def write_cluster(ctx: HandlerContext, view: StorageView) -> Response:
+    """Update the mount's URLs."""
+    settings = await records.load_settings(view)
+    _store(view, settings, **{name: ctx.data[name] for name in CLUSTER if ctx.data[name] is not None})
+    return await read_cluster(ctx, view)
+
+
+def _store(view: StorageView, settings: Settings, **changes: Any) -> None:
+    records.save(view, "settings", msgspec.structs.replace(settings, **changes))

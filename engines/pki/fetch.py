@@ -1,0 +1,147 @@
+"""The endpoints that fetch CA certificates, chains, CRLs and issued certificates."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+from cryptography import x509
+
+from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
+from holdfast.core.plugin.names import scan, select_page
+from holdfast.core.plugin.times import rfc3339
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import issuers, records
+from holdfast.engines.pki import revocation as revoking
+from holdfast.engines.pki.issuance import authority_key_id
+from holdfast.engines.pki.records import Certificate, Issuer
+from holdfast.proto.errors import InvalidArgument, NotFound
+
+DER, PEM, CRL_DER, CRL_PEM = (
+    "application/pkix-cert",
+    "application/pem-certificate-chain",
+    "application/pkix-crl",
+    "application/x-pem-file",
+)
+
+_CRL = "X509 CRL"
+
+
+async def issuer_json(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return an issuer's certificate, chain, id and name, without its settings."""
+    details = (await issuers.read(ctx, view)).data or {}
+    return Response(data={name: details[name] for name in ("certificate", "ca_chain", "issuer_id", "issuer_name")})
+
+
+async def issuer_der(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return an issuer's certificate in DER."""
+    return _raw(DER, (await _issuer(ctx, view)).certificate)
+
+
+async def issuer_pem(ctx: HandlerContext, view: StorageView) -> Response:
+    return _raw(PEM, f"{forms.pem((await _issuer(ctx, view)).certificate)}\n".encode())
+
+
+async def chain(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return the default issuer's CA chain in PEM."""
+    return _raw(PEM, f"{_bundle(await _issuer(ctx, view))}\n".encode())
+
+
+async def crl_der(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return an issuer's CRL in DER."""
+    return _raw(CRL_DER, await _load_crl(ctx, view))
+
+
+async def crl_pem(ctx: HandlerContext, view: StorageView) -> Response:
+    return _raw(CRL_PEM, f"{forms.pem(await _load_crl(ctx, view), _CRL)}\n".encode())
+
+
+async def crl_json(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return an issuer's PEM CRL in a JSON response."""
+    return Response(data={"crl": f"{forms.pem(await _load_crl(ctx, view), _CRL)}\n"})
+
+
+async def delta_der(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return an issuer's delta CRL in DER."""
+    return _raw(CRL_DER, await _load_crl(ctx, view, delta=True))
+
+
+async def delta_pem(ctx: HandlerContext, view: StorageView) -> Response:
+    return _raw(CRL_PEM, f"{forms.pem(await _load_crl(ctx, view, delta=True), _CRL)}\n".encode())
+
+
+async def certificate(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return a certificate by serial number. The names ca, ca_chain, crl and delta-crl return those objects."""
+    name = ctx.fields["serial"]
+    if name in ("crl", "delta-crl"):
+        crl = await _load_crl(ctx, view, delta=name != "crl")
+        return Response(data=_certificate_response(forms.pem(crl, _CRL), 0))
+    if name in ("ca", "ca_chain"):
+        issuer = await _issuer(ctx, view)
+        text = forms.pem(issuer.certificate) if name == "ca" else _bundle(issuer)
+        parsed = x509.load_der_x509_certificate(issuer.certificate)
+        extra = {"ca_chain": text} if name == "ca_chain" else {}
+        return Response(
+            data=_certificate_response(text, issuer.revoked) | {"authority_key_id": authority_key_id(parsed)} | extra
+        )
+    record = await _load_certificate(ctx, view)
+    parsed = x509.load_der_x509_certificate(record.certificate)
+    extra = {"authority_key_id": authority_key_id(parsed), "issuer_id": record.issuer_id}
+    return Response(data=_certificate_response(f"{forms.pem(record.certificate)}\n", record.revoked) | extra)
+
+
+async def certificate_der(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return a stored certificate in DER."""
+    return _raw(DER, (await _load_certificate(ctx, view)).certificate)
+
+
+async def certificate_pem(ctx: HandlerContext, view: StorageView) -> Response:
+    return _raw(PEM, f"{forms.pem((await _load_certificate(ctx, view)).certificate)}\n".encode())
+
+
+async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
+    """List the serial numbers of the stored certificates."""
+
+    async def serials(after: str) -> AsyncGenerator[str, None]:
+        async for name in scan(view, "certs", after.replace(":", "-")):
+            yield name.replace("-", ":")
+
+    data = {**ctx.data, "after": ctx.data["after"].replace("-", ":")}  # serial numbers are accepted in both forms
+    page = await select_page(msgspec.structs.replace(ctx, data=data), serials)
+    if not page.keys:
+        raise NotFound("there are no certificates")
+    return Response(data={"keys": page.keys}, warnings=page.warnings)
+
+
+async def _load_certificate(ctx: HandlerContext, view: StorageView) -> Certificate:
+    serial = forms.read_serial(ctx.fields["serial"])
+    record = None if serial is None else await records.find(view, f"certs/{forms.serial_key(serial)}", Certificate)
+    if record is None:
+        raise NotFound("no certificate with this serial number exists")
+    return record
+
+
+async def _issuer(ctx: HandlerContext, view: StorageView) -> Issuer:
+    return (await issuers.issuer_from_path(ctx, view))[1]
+
+
+async def _load_crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) -> bytes:
+    try:
+        return await revoking.crl(ctx, view, delta=delta)
+    except InvalidArgument as error:
+        raise NotFound(error.message) from None
+
+
+def _bundle(issuer: Issuer) -> str:
+    return "\n".join(forms.pem(der) for der in issuer.chain)
+
+
+def _raw(content_type: str, body: bytes) -> Response:
+    return Response(raw=RawBody(content_type=content_type, body=body))
+
+
+def _certificate_response(text: str, revoked: int) -> dict[str, Any]:
+    when = rfc3339(datetime.fromtimestamp(revoked, UTC)) if revoked else ""
+    return {"certificate": text, "revocation_time": revoked, "revocation_time_rfc3339": when}

@@ -1,0 +1,211 @@
+"""The common steps of issuance: selecting the issuer, computing the expiry and URLs, and formatting the response."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+from cryptography import x509
+
+from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys, records
+from holdfast.engines.pki.records import Certificate, Issuer, Urls
+from holdfast.engines.pki.role import Role
+from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages
+from holdfast.proto.errors import InvalidArgument
+
+URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
+
+FORMAT: Mapping[str, Field] = {
+    "format": Text("The encoding of the returned certificates.", choices=("pem", "der", "pem_bundle"), default="pem"),
+    "private_key_format": Text(
+        "The encoding of the private key: der (the key type's own format) or pkcs8.", choices=("der", "pkcs8")
+    ),
+    "remove_roots_from_chain": Boolean("Omit root certificates from ca_chain.", default=False),
+}
+VALIDITY_FIELDS: Mapping[str, Field] = {
+    "ttl": Duration("The validity period of the certificate."),
+    "not_after": Text("The expiry time, instead of ttl, such as 2027-01-31T00:00:00Z."),
+}
+
+
+async def sign_and_store(
+    ctx: HandlerContext, view: StorageView, role: Role, plan: CertificateTemplate, private: bytes | None = None
+) -> Response:
+    """Sign a certificate that the role has allowed, store it unless no_store is set, and build the response.
+
+    private: the generated private key to return, if any.
+    """
+    issuer_id, issuer = await records.resolve_issuer(
+        view, ctx.fields.get("issuer") or role.issuer_ref, "issuing-certificates"
+    )
+    warnings: list[str] = []
+    not_after = expiry(ctx, issuer, role, warnings)
+    flags = [role.server_flag, role.client_flag, role.code_signing_flag, role.email_protection_flag]
+    by_flag = ("serverauth", "clientauth", "codesigning", "emailprotection")
+    chosen = [name for name, on in zip(by_flag, flags, strict=True) if on]
+    plan = msgspec.structs.replace(
+        plan,
+        serial=records.new_serial(ctx),
+        not_before=int(ctx.now.timestamp()) - role.not_before_duration,
+        not_after=not_after,
+        key_usage=usages(role.key_usage),
+        purposes=tuple(dict.fromkeys((*purposes((*chosen, *role.ext_key_usage)), *role.ext_key_usage_oids))),
+        policies=role.policy_identifiers,
+        constraints=role.basic_constraints_valid_for_non_ca,
+        urls=await urls_of(view, issuer_id, issuer),
+    )
+    authority = SigningCa(
+        certificate=issuer.certificate,
+        private=await records.load_private_key(view, issuer),
+        signature_bits=role.signature_bits,
+        pss=role.use_pss,
+    )
+    certificate = await ctx.compute(sign, plan, authority)
+    if not role.no_store:
+        record = Certificate(
+            certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=not_after
+        )
+        records.save(view, f"certs/{forms.serial_key(plan.serial)}", record)
+    lease = None
+    if role.generate_lease:
+        ttl_s = max(1, not_after - int(ctx.now.timestamp()))
+        lease = NewLease(
+            ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={"serial": forms.serial_key(plan.serial)}
+        )
+    body = format_certificate(ctx.data, certificate, issuer, private)
+    return Response(data=body, warnings=tuple(warnings), lease=lease)
+
+
+def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str]) -> int:
+    """Return a certificate's notAfter as a Unix time. Raise InvalidArgument if the requested expiry is invalid."""
+    mount_max_ttl = ctx.mount_max_ttl_s or ctx.longest_ttl_s
+    max_ttl = min(role.max_ttl or mount_max_ttl, mount_max_ttl)
+    now, not_after = int(ctx.now.timestamp()), ctx.data.get("not_after") or ""
+    if not_after and ctx.data.get("ttl"):
+        raise InvalidArgument("ttl and not_after conflict: send only one of them", field="not_after")
+    if role.not_after:
+        expires = read_time(role.not_after)
+    elif not_after:
+        expires = read_time(not_after)
+        if role.max_ttl and expires > now + role.max_ttl:
+            expires = now + role.max_ttl
+            warnings.append(
+                f"not_after is later than the role allows: the certificate expires in {role.max_ttl} seconds"
+            )
+    else:
+        ttl = ctx.data.get("ttl") or 0
+        if ttl > max_ttl:
+            warnings.append(f"ttl is longer than the allowed maximum and was reduced to {max_ttl} seconds")
+        expires = now + min(ttl or role.ttl or ctx.mount_ttl_s or ctx.longest_ttl_s, max_ttl)
+    if expires <= now:
+        raise InvalidArgument("not_after is in the past", field="not_after")
+    return limit_to_issuer_expiry(issuer, expires)
+
+
+def limit_to_issuer_expiry(issuer: Issuer, ends: int) -> int:
+    """Apply the issuer's leaf_not_after_behavior to the expiry `ends` and return the result.
+
+    Raise InvalidArgument if the certificate would expire after the issuer and the behavior is "err".
+    """
+    issuer_not_after = int(x509.load_der_x509_certificate(issuer.certificate).not_valid_after_utc.timestamp())
+    if ends <= issuer_not_after or issuer.beyond == "permit":
+        return ends
+    if issuer.beyond == "truncate":
+        return issuer_not_after
+    raise InvalidArgument(
+        "the certificate would be valid for longer than its issuer: request a shorter ttl, or set"
+        " leaf_not_after_behavior=truncate on the issuer",
+        field="ttl",
+    )
+
+
+def read_time(text: str) -> int:
+    """Parse an RFC 3339 timestamp into a Unix time. Raise InvalidArgument if it is malformed."""
+    try:
+        moment = datetime.fromisoformat(text.strip())
+        return int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp())
+    except (ValueError, OverflowError):
+        raise InvalidArgument("not_after must be a time such as 2027-01-31T00:00:00Z", field="not_after") from None
+
+
+async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
+    """Return the AIA, CRL and OCSP URLs for an issuer's certificates, with templates expanded."""
+    settings = await records.load_settings(view)
+    urls = settings.urls if issuer.urls is None else issuer.urls
+    if not urls.templating:
+        return urls
+    variables = {
+        "{{issuer_id}}": issuer_id,
+        "{{cluster_path}}": settings.path,
+        "{{cluster_aia_path}}": settings.aia_path,
+    }
+    if not (settings.path and settings.aia_path) and any("{{cluster" in url for url in _all_urls(urls)):
+        raise InvalidArgument(
+            "the URL templates use the mount's URL, which is not configured: write it to config/cluster"
+        )
+    return Urls(
+        **{name: tuple(_expand_template(url, variables) for url in getattr(urls, name)) for name in URLS},
+        templating=True,
+    )
+
+
+def _all_urls(urls: Urls) -> list[str]:
+    return [url for name in URLS for url in getattr(urls, name)]
+
+
+def _expand_template(text: str, facts: Mapping[str, str]) -> str:
+    for name, value in facts.items():
+        text = text.replace(name, value)
+    return text
+
+
+def format_certificate(
+    data: Mapping[str, Any], certificate: bytes, issuer: Issuer, private: bytes | None
+) -> dict[str, Any]:
+    """Return the response fields for a certificate, its chain and its private key, in the requested format."""
+    parsed = x509.load_der_x509_certificate(certificate)
+    chain = [der for der in issuer.chain if not (data.get("remove_roots_from_chain") and is_root(der))]
+    form = data.get("format") or "pem"
+    encode = forms.pem if form != "der" else forms.to_base64
+    parts = [encode(certificate), *map(encode, chain)]
+    body: dict[str, Any] = {
+        "certificate": parts[0],
+        "issuing_ca": encode(issuer.certificate),
+        "ca_chain": parts[1:],
+        "serial_number": forms.format_serial(parsed.serial_number),
+        "expiration": int(parsed.not_valid_after_utc.timestamp()),
+        "authority_key_id": authority_key_id(parsed),
+    }
+    if private is not None:
+        body |= format_private_key(data, private)
+        parts.insert(0, body["private_key"])
+    if form == "pem_bundle":
+        body["certificate"] = "\n".join(parts)
+    return body
+
+
+def format_private_key(data: Mapping[str, Any], private: bytes) -> dict[str, str]:
+    """Return the response fields for a private key, in the requested format."""
+    pem = data.get("format") != "der"
+    key = keys.export_private_key(private, pem=pem, pkcs8=data.get("private_key_format") == "pkcs8")
+    kind, _ = keys.type_and_bits(keys.load(private).public_key())
+    return {"private_key": key.decode() if pem else forms.to_base64(key), "private_key_type": kind}
+
+
+def is_root(certificate: bytes) -> bool:
+    """Return whether a certificate's issuer name equals its subject."""
+    parsed = x509.load_der_x509_certificate(certificate)
+    return parsed.issuer == parsed.subject
+
+
+def authority_key_id(certificate: x509.Certificate) -> str:
+    """Return a certificate's authority key identifier as colon-separated hex, or "" if it has none."""
+    try:
+        extension = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
+    except x509.ExtensionNotFound:
+        return ""
+    return (extension.key_identifier or b"").hex(":")

@@ -1,0 +1,118 @@
+"""The issue, sign and sign-verbatim endpoints, which issue leaf certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+from cryptography import x509
+
+from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin.folder import Folder
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import keys
+from holdfast.engines.pki import name_validation as names
+from holdfast.engines.pki.issuance import FORMAT, VALIDITY_FIELDS, sign_and_store
+from holdfast.engines.pki.role import ANY_KEY, VERBATIM, Role, role_to_response
+from holdfast.engines.pki.x509_builder import CertificateTemplate
+from holdfast.proto.errors import InvalidArgument
+
+ISSUE: Mapping[str, Field] = {**names.NAME_FIELDS, **VALIDITY_FIELDS, **FORMAT}
+CSR = Text("The certificate signing request, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True)
+ISSUER = Text("The id or name of the signing issuer, unless the path names one.", default="default")
+SIGN: Mapping[str, Field] = {"csr": CSR, **ISSUE}
+SIGN_VERBATIM: Mapping[str, Field] = {
+    "csr": CSR,
+    "issuer_ref": ISSUER,
+    **VALIDITY_FIELDS,
+    **FORMAT,
+    "key_usage": Texts("The key usages of the certificate.", default=VERBATIM.key_usage),
+    "ext_key_usage": Texts("The extended key usages of the certificate."),
+    "ext_key_usage_oids": Texts("Additional extended key usages, as OIDs."),
+}
+
+_ISSUER_CONTROLLED_EXTENSIONS = {  # extensions that are never copied from a CSR
+    x509.BasicConstraints.oid,
+    x509.KeyUsage.oid,
+    x509.ExtendedKeyUsage.oid,
+    x509.SubjectKeyIdentifier.oid,
+    x509.AuthorityKeyIdentifier.oid,
+    x509.AuthorityInformationAccess.oid,
+    x509.CRLDistributionPoints.oid,
+    x509.FreshestCRL.oid,
+    x509.NameConstraints.oid,
+}
+
+
+class _Roles(Folder[Role]):
+    def shown(self, name: str, record: Role) -> dict[str, Any]:  # noqa: ARG002
+        """Return the role in Vault's response format."""
+        return role_to_response(record)
+
+
+ROLES = _Roles("roles", Role, name="The name of the role.", capture="role")
+
+
+async def issue(ctx: HandlerContext, view: StorageView) -> Response:
+    """Generate a private key and issue a certificate for it."""
+    role, data = await ROLES.load(ctx, view), ctx.data
+    if role.key_type == ANY_KEY:
+        raise InvalidArgument(
+            "the role has key_type=any, so it cannot generate a key: sign a CSR with it instead", field="key_type"
+        )
+    cn = names.common_name(role, data["common_name"], ctx.caller)
+    sans = names.names(
+        role, names.parse_requested_sans(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"]
+    )
+    private = await ctx.compute(keys.new_key, role.key_type, role.key_bits)
+    plan = CertificateTemplate(public=keys.public_of(private), subject=names.subject(role, data, cn), names=sans)
+    return await sign_and_store(ctx, view, role, plan, private)
+
+
+async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
+    """Sign a CSR, subject to the role's restrictions."""
+    role, data = await ROLES.load(ctx, view), ctx.data
+    request = forms.read_csr(data["csr"])
+    public = request.public_key()
+    keys.check_public(public, "csr")
+    check_key(role, *keys.type_and_bits(public))
+    requested_sans, cn = names.parse_requested_sans(data), data["common_name"]
+    if role.use_csr_common_name:
+        cn = names.csr_common_name(request)
+    if role.use_csr_sans:
+        requested_sans = names.csr_sans(request)
+    cn = names.common_name(role, cn, ctx.caller)
+    sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
+    plan = CertificateTemplate(public=keys.public_der(public), subject=names.subject(role, data, cn), names=sans)
+    return await sign_and_store(ctx, view, role, plan)
+
+
+async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
+    """Sign a CSR with its own subject and extensions, without checking its names."""
+    overrides = {name: ctx.data[name] for name in ("issuer_ref", "key_usage", "ext_key_usage", "ext_key_usage_oids")}
+    if ctx.fields.get("role"):
+        role = await ROLES.load(ctx, view)
+        overrides |= {
+            name: getattr(role, name) for name in ("issuer_ref", "ttl", "max_ttl", "generate_lease", "no_store")
+        }
+    request = forms.read_csr(ctx.data["csr"])
+    public = request.public_key()
+    keys.check_public(public, "csr")
+    copied_extensions = tuple(
+        (extension.oid.dotted_string, extension.critical, extension.value.public_bytes())
+        for extension in request.extensions
+        if extension.oid not in _ISSUER_CONTROLLED_EXTENSIONS
+    )
+    plan = CertificateTemplate(public=keys.public_der(public), request=forms.csr_der(request), taken=copied_extensions)
+    return await sign_and_store(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), plan)
+
+
+def check_key(role: Role, kind: str, bits: int) -> None:
+    """Raise InvalidArgument unless the role allows keys of this type and size."""
+    if role.key_type == ANY_KEY:
+        return
+    if kind != role.key_type:
+        raise InvalidArgument(f"the role signs {role.key_type} keys only", field="csr")
+    if bits < role.key_bits:
+        raise InvalidArgument(f"the role signs keys of at least {role.key_bits} bits", field="csr")

@@ -1,0 +1,234 @@
+"""Issuance under a managed certificate's policy: self-signed, signed by a role, or as a CSR for an external CA."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import msgspec
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import ExtensionOID
+
+from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
+from holdfast.engines.pki import encoding as forms
+from holdfast.engines.pki import issuance as signing
+from holdfast.engines.pki import issue_sign as issuing
+from holdfast.engines.pki import keys, records
+from holdfast.engines.pki import name_validation as names
+from holdfast.engines.pki import x509_builder as certificates
+from holdfast.engines.pki.managed.model import (
+    SELF,
+    UNKNOWN,
+    ManagedCertificate,
+    NamedIssuer,
+    Policy,
+    Version,
+    months_after,
+)
+from holdfast.engines.pki.role import VERBATIM, Role
+from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, Subject, SubjectAltNames
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+
+_DN_ATTRIBUTES: Mapping[str, str] = {
+    "CN": "common_name",
+    "C": "country",
+    "O": "organization",
+    "OU": "ou",
+    "L": "locality",
+    "ST": "province",
+    "S": "province",
+    "STREET": "street_address",
+    "SERIALNUMBER": "serial_number",
+    "UID": "user_ids",
+}
+_COMMA = re.compile(r"(?<!\\)[,;]")
+_ESCAPE = re.compile(r"\\(.)")
+
+_MONTH_VARIATION = timedelta(days=4)
+"""The largest difference between two periods of the same number of calendar months."""
+
+_INFORMATIONAL = (
+    ExtensionOID.SUBJECT_KEY_IDENTIFIER,
+    ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
+    ExtensionOID.AUTHORITY_INFORMATION_ACCESS,
+    ExtensionOID.CRL_DISTRIBUTION_POINTS,
+    ExtensionOID.FRESHEST_CRL,
+)
+"""Extensions that grant nothing, and that no role controls."""
+
+
+async def new_key(ctx: HandlerContext, policy: Policy) -> bytes:
+    """Generate a private key of the type and size in the policy."""
+    return await ctx.compute(keys.new_key, policy.key_type, keys.resolve_key_bits(policy.key_type, policy.key_bits))
+
+
+async def issue_version(
+    ctx: HandlerContext, view: StorageView, managed: ManagedCertificate, private: bytes, tags: dict[str, str]
+) -> Version:
+    """Issue a version for a private key. Raise InvalidArgument if the role does not allow the certificate."""
+    policy = managed.policy
+    if policy.issuer == SELF:
+        certificate = await ctx.compute(self_sign, policy, int(ctx.now.timestamp()), records.new_serial(ctx), private)
+        return version_of(ctx, certificate, (), tags)
+    return await sign_with_role(ctx, view, managed, keys.public_of(private), tags)
+
+
+async def sign_with_role(
+    ctx: HandlerContext, view: StorageView, managed: ManagedCertificate, public: bytes, tags: dict[str, str]
+) -> Version:
+    """Sign a public key with the role that `authorize` recorded. Raises FailedPrecondition for any other role.
+
+    A record from 0.2.0 does not say which role was authorized, and its issuer may have been remapped or deleted since.
+    It is renewed only if the new certificate grants exactly what the current one does."""
+    policy = managed.policy
+    name, role = await role_of(view, policy.issuer)
+    if managed.role and name != managed.role:
+        raise FailedPrecondition(
+            "the issuer of this certificate now maps to another role than the one that was authorized: write the"
+            " certificate's policy again with a token that may issue with the new role"
+        )
+    issuing.check_key(role, *keys.type_and_bits(keys.load_public(public)))
+    subject, requested_sans = parse_subject(policy.subject), names_of(policy)
+    cn = names.common_name(role, subject.common_name, ctx.caller)
+    sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=True)
+    attributes = {"serial_number": subject.serial_number, "user_ids": subject.user_ids}
+    plan = CertificateTemplate(public=public, subject=names.subject(role, attributes, cn), names=sans)
+    seconds = int((months_after(ctx.now, policy.months) - ctx.now).total_seconds())
+    signing_ctx = msgspec.structs.replace(
+        ctx, fields={}, data={"ttl": seconds}, mount_max_ttl_s=managed.longest_s or ctx.mount_max_ttl_s
+    )
+    if not managed.role:  # a trial that is neither stored nor returned
+        trial = await _sign(signing_ctx, view, msgspec.structs.replace(role, no_store=True), plan)
+        if not _is_equivalent(x509.load_der_x509_certificate(managed.versions[managed.latest].certificate), *trial[:2]):
+            raise FailedPrecondition(
+                "no authorized role is recorded for this certificate, and its renewal would differ from the current"
+                " version: write the certificate's policy again with a token that may issue with the role"
+            )
+    leaf, *chain = (cert.public_bytes(Encoding.DER) for cert in await _sign(signing_ctx, view, role, plan))
+    return version_of(ctx, leaf, tuple(chain), tags)
+
+
+async def _sign(
+    ctx: HandlerContext, view: StorageView, role: Role, plan: CertificateTemplate
+) -> list[x509.Certificate]:
+    """Return the new certificate, followed by its CA chain."""
+    data = (
+        await signing.sign_and_store(ctx, view, msgspec.structs.replace(role, generate_lease=False), plan)
+    ).data or {}
+    return forms.read_certificates("\n".join((data["certificate"], *data["ca_chain"])), "certificate")
+
+
+def _is_equivalent(current: x509.Certificate, renewed: x509.Certificate, ca: x509.Certificate) -> bool:
+    """Return whether a renewal has the same CA, names and usages as the current certificate, and no longer lifetime."""
+    try:
+        current.verify_directly_issued_by(ca)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    before, after = (cert.not_valid_after_utc - cert.not_valid_before_utc for cert in (current, renewed))
+    return after <= before + _MONTH_VARIATION and _grants(current) == _grants(renewed)
+
+
+def _grants(certificate: x509.Certificate) -> tuple[object, ...]:
+    """Return the subject and the extensions that determine what a certificate authorizes."""
+    extensions = {ext.oid: ext.value for ext in certificate.extensions if ext.oid not in _INFORMATIONAL}
+    return set(certificate.subject), extensions
+
+
+async def authorize(ctx: HandlerContext, view: StorageView, policy: Policy) -> str:
+    """Return the role that signs under a policy, or "" if none does. Raises PermissionDenied unless the caller may
+    issue with it."""
+    if policy.issuer in (SELF, UNKNOWN):
+        return ""
+    name, _ = await role_of(view, policy.issuer)
+    await check_allowed(ctx, name)
+    return name
+
+
+async def check_allowed(ctx: HandlerContext, role: str) -> None:
+    """Raise PermissionDenied unless the caller may issue with the role."""
+    if not await ctx.allows(Operation.UPDATE, f"issue/{role}"):
+        raise PermissionDenied("permission denied: issuing with this role requires update on issue/<role>")
+
+
+async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
+    """Resolve a policy's issuer to the name and record of a role.
+
+    Raise InvalidArgument if the role does not exist, and FailedPrecondition if the issuer name is disabled.
+    """
+    named = await records.find(view, f"managed-issuers/{issuer}", NamedIssuer)
+    if named is not None and not named.enabled:
+        raise FailedPrecondition("the issuer of this certificate is disabled: enable it, or name another")
+    name = named.role if named else issuer
+    role = await records.find(view, f"roles/{name}", Role)
+    if role is None:
+        raise InvalidArgument("the policy's issuer is unknown: create a role with that name", field="issuer")
+    return name, role
+
+
+def build_policy_csr(policy: Policy, private: bytes, key: Any = None) -> bytes:
+    """Return a DER CSR for the policy. `key`, if set, signs instead of `private`."""
+    authority = SigningCa(private=private)
+    return certificates.build_csr(
+        parse_subject(policy.subject), names_of(policy), authority, constraints=False, key=key
+    )
+
+
+def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...], tags: dict[str, str]) -> Version:
+    """Build a version record for an existing certificate."""
+    parsed = x509.load_der_x509_certificate(certificate)
+    return Version(
+        created=ctx.now,
+        certificate=certificate,
+        chain=chain,
+        tags=tags,
+        begins=parsed.not_valid_before_utc,
+        ends=parsed.not_valid_after_utc,
+    )
+
+
+def parse_subject(text: str) -> Subject:
+    """Parse a distinguished name such as "CN=www.example.com, O=Example". Raise InvalidArgument if it is invalid."""
+    attributes: dict[str, list[str]] = {}
+    for part in _COMMA.split(text) if text.strip() else ():
+        name, equals, value = part.partition("=")
+        attribute = _DN_ATTRIBUTES.get(name.strip().upper())
+        if not equals or attribute is None:
+            raise InvalidArgument(
+                "subject must look like CN=www.example.com, O=Example;"
+                f" the allowed attributes are {', '.join(_DN_ATTRIBUTES)}",
+                field="subject",
+            )
+        attributes.setdefault(attribute, []).append(_ESCAPE.sub(r"\1", value.strip().strip('"')))
+    common_name, serial_number = (attributes.pop(name, [""])[0] for name in ("common_name", "serial_number"))
+    others: dict[str, Any] = {name: tuple(values) for name, values in attributes.items()}
+    return Subject(common_name=common_name, serial_number=serial_number, **others)
+
+
+def names_of(policy: Policy) -> SubjectAltNames:
+    """Return the policy's subject alternative names."""
+    return names.parse_requested_sans(
+        {name: getattr(policy, name) for name in ("alt_names", "ip_sans", "uri_sans", "other_sans")}
+    )
+
+
+def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = None) -> bytes:
+    """Return a self-signed certificate in DER. `key`, if set, signs instead of `private`."""
+    not_after = months_after(datetime.fromtimestamp(now, UTC), policy.months)
+    subject = parse_subject(policy.subject)
+    sans = names.names(VERBATIM, names_of(policy), subject.common_name, Caller(), repeat_cn=True)
+    plan = CertificateTemplate(
+        public=keys.public_der(key) if key else keys.public_of(private),
+        subject=subject,
+        names=sans,
+        serial=serial,
+        not_before=now - 30,
+        not_after=int(not_after.timestamp()),
+        key_usage=certificates.usages(policy.key_usage),
+        purposes=policy.purposes,
+        constraints=True,
+    )
+    return certificates.sign(plan, SigningCa(private=private), key)

@@ -1,0 +1,234 @@
+"""Validation of common names and subject alternative names (SANs) against a role.
+
+The rules are Vault's. Host names and email addresses are compared case-insensitively.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+import idna
+from cryptography import x509
+
+from holdfast.core.plugin import Boolean, Caller, Field, Text, Texts
+from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.identity_templates import filled
+from holdfast.engines.pki.role import SUBJECT, Role
+from holdfast.engines.pki.x509_builder import Subject, SubjectAltNames
+from holdfast.proto.errors import InvalidArgument
+
+NAME_FIELDS: Mapping[str, Field] = {
+    "common_name": Text("The common name: the host name or email address that the certificate is for."),
+    "alt_names": Texts("DNS and email subject alternative names."),
+    "ip_sans": Texts("IP subject alternative names."),
+    "uri_sans": Texts("URIs."),
+    "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT."),
+    "exclude_cn_from_sans": Boolean("Do not add the common name to the subject alternative names.", default=False),
+    "serial_number": Text("The serialNumber attribute of the subject, such as a device's serial number."),
+    "user_ids": Texts("The userID attributes of the subject."),
+}
+
+_LABEL = r"[a-z0-9]([a-z0-9_-]*[a-z0-9])?"
+_HOST = re.compile(rf"({_LABEL}\.)*{_LABEL}\.?")
+_WILDCARD = re.compile(rf"(\*|{_LABEL}\*|\*{_LABEL}|{_LABEL}\*{_LABEL})\.(?P<rest>.+)")
+_OTHER = re.compile(r"(?P<kind>[0-9]+(\.[0-9]+)+);utf-?8:(?P<text>.+)", re.IGNORECASE | re.DOTALL)
+
+
+def common_name(role: Role, name: str, caller: Caller) -> str:
+    """Return the common name if the role allows it. Otherwise raise InvalidArgument."""
+    if not name:
+        if role.require_cn:
+            raise InvalidArgument(
+                "common_name is missing: send one, or set require_cn=false on the role", field="common_name"
+            )
+        return ""
+    if "disabled" in role.cn_validations:
+        return name
+    kind = "email" if "@" in name else "hostname"
+    if kind not in role.cn_validations:
+        raise InvalidArgument(
+            "this type of common_name is not allowed by this role: see cn_validations", field="common_name"
+        )
+    if not _allowed(role, name, caller):
+        raise InvalidArgument("the common name is not allowed by this role", field="common_name")
+    return name
+
+
+def names(role: Role, asked: SubjectAltNames, cn: str, caller: Caller, *, repeat_cn: bool) -> SubjectAltNames:
+    """Return the certificate's SANs, including the common name `cn` if `repeat_cn` is set.
+
+    Raise InvalidArgument if the role does not allow one of them.
+    """
+    dns, emails = [*asked.dns], [*asked.emails]
+    if cn and repeat_cn:
+        if "@" in cn:
+            emails.insert(0, cn)
+        elif is_host(cn):
+            dns.insert(0, cn)
+    # This includes the common name: even if cn_validations is disabled, it must be allowed to become a SAN.
+    if not all(_allowed(role, name, caller) for name in (*dns, *emails)):
+        raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
+    if asked.ips and not role.allow_ip_sans:
+        raise InvalidArgument("IP addresses are not allowed by this role", field="ip_sans")
+    uris = [filled(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]
+    _check_each("uri_sans", asked.uris, [pattern for pattern in uris if pattern is not None])
+    _check_each(
+        "other_sans",
+        [f"{kind};utf8:{text}" for kind, text in asked.others],
+        map(_normalize_other_san, role.allowed_other_sans),
+    )
+    return SubjectAltNames(
+        dns=tuple(dict.fromkeys(to_idna(name) for name in dns)),
+        emails=tuple(dict.fromkeys(to_idna(name) for name in emails)),
+        ips=asked.ips,
+        uris=asked.uris,
+        others=asked.others,
+    )
+
+
+def subject(role: Role, data: Mapping[str, Any], cn: str) -> Subject:
+    """Build the subject from the common name, the request's serial_number and user_ids, and the role's attributes.
+
+    Raise InvalidArgument if the role does not allow the serial number or a user id.
+    """
+    serial, users = data["serial_number"], data["user_ids"]
+    _check_each("serial_number", [serial] if serial else [], role.allowed_serial_numbers)
+    _check_each("user_ids", users, role.allowed_user_ids)
+    attributes = {name: getattr(role, name) for name in SUBJECT}
+    return Subject(common_name=cn, serial_number=serial, user_ids=users, **attributes)
+
+
+def parse_requested_sans(data: Mapping[str, Any]) -> SubjectAltNames:
+    """Parse the SANs in the request parameters. Raise InvalidArgument if any is malformed."""
+    others = [_OTHER.fullmatch(san) for san in data["other_sans"]]
+    if not all(others):
+        raise InvalidArgument("other_sans must be OID;UTF8:TEXT", field="other_sans")
+    try:
+        ips = tuple(str(ipaddress.ip_address(san)) for san in data["ip_sans"])
+    except ValueError:
+        raise InvalidArgument("ip_sans contains an invalid IP address", field="ip_sans") from None
+    return SubjectAltNames(
+        dns=tuple(san for san in data["alt_names"] if "@" not in san),
+        emails=tuple(san for san in data["alt_names"] if "@" in san),
+        ips=ips,
+        uris=data["uri_sans"],
+        others=tuple((san["kind"], san["text"]) for san in others if san),
+    )
+
+
+def _allowed(role: Role, name: str, caller: Caller) -> bool:
+    name = to_idna(name).lower()
+    user, at, host = name.rpartition("@")
+    if at and (not user or "@" in user):
+        return False
+    if not name.isprintable():  # C programs would truncate the name at a NUL byte
+        return False
+    wildcard = _WILDCARD.fullmatch(host)
+    if wildcard and not role.allow_wildcard_certificates:
+        return False
+    base = wildcard["rest"] if wildcard else host
+    if "*" in base or (at and wildcard):  # only one wildcard, in the first label of a host name
+        return False
+    if role.enforce_hostnames and not _HOST.fullmatch(base):
+        return False
+    if role.allow_any_name:
+        return True
+    if role.allow_localhost and _matches_domain(
+        role, ("localhost", "localdomain"), name, base, bare=True, wild=bool(wildcard)
+    ):
+        return True
+    display_name = caller.display_name.lower()
+    if (
+        role.allow_token_displayname
+        and display_name
+        and _matches_domain(role, (display_name,), name, base, bare=True, wild=bool(wildcard))
+    ):
+        return True
+    domains = [filled(domain, caller) if role.allowed_domains_template else domain for domain in role.allowed_domains]
+    normalized = tuple(to_idna(domain).lower() for domain in domains if domain)
+    if _matches_domain(role, normalized, name, base, bare=role.allow_bare_domains, wild=bool(wildcard)):
+        return True
+    return role.allow_glob_domains and any("*" in domain and matches(domain, name) for domain in normalized)
+
+
+def _matches_domain(role: Role, domains: Sequence[str], name: str, base: str, *, bare: bool, wild: bool) -> bool:
+    """Return whether a name is one of `domains` (if `bare`) or a subdomain that the role allows.
+
+    base: the host part of the name, without a wildcard label.
+    """
+    if bare and (name in domains or (not wild and base in domains)):
+        return True
+    return role.allow_subdomains and any(base.endswith(f".{domain}") or (wild and base == domain) for domain in domains)
+
+
+def _check_each(field: str, asked: Iterable[str], allowed: Iterable[str]) -> None:
+    patterns = [*allowed]
+    if not all(any(matches(pattern, value) for pattern in patterns) for value in asked):
+        raise InvalidArgument(f"{field} contains a value that is not allowed by this role", field=field)
+
+
+def _normalize_other_san(rule: str) -> str:
+    match = _OTHER.fullmatch(rule)
+    return f"{match['kind']};utf8:{match['text']}" if match else rule
+
+
+def is_host(name: str) -> bool:
+    """Return whether a name is a valid host name or wildcard host name."""
+    name = to_idna(name)
+    wild = _WILDCARD.fullmatch(name.lower())
+    return bool(_HOST.fullmatch(wild["rest"] if wild else name.lower()))
+
+
+def to_idna(name: str) -> str:
+    """Return the IDNA encoding (RFC 5891) of a name, or the unchanged name if it cannot be encoded."""
+    if name.isascii():
+        return name
+    user, at, host = name.rpartition("@")
+    wild = "*." if host.startswith("*.") else ""
+    try:
+        return f"{user}{at}{wild}{idna.encode(host.removeprefix(wild), uts46=True).decode()}"
+    except idna.IDNAError:
+        return name
+
+
+def csr_common_name(request: x509.CertificateSigningRequest) -> str:
+    """Return a CSR's common name, or "" if it has none."""
+    attributes = request.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return str(attributes[0].value) if attributes else ""
+
+
+def csr_sans(request: x509.CertificateSigningRequest) -> SubjectAltNames:
+    """Return a CSR's SANs. Raise InvalidArgument if any is malformed or of an unsupported type."""
+    try:
+        sans = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return SubjectAltNames()
+    except ValueError:
+        raise InvalidArgument("csr contains a name that cannot be parsed", field="csr") from None
+    if any(not isinstance(san, (*_SAN_TYPES, x509.OtherName)) for san in sans):
+        raise InvalidArgument("csr contains an unsupported type of subject alternative name", field="csr")
+    others = [
+        (san.type_id.dotted_string, _decode_utf8_string(san.value)) for san in sans if isinstance(san, x509.OtherName)
+    ]
+    by_kind = {kind: tuple(str(san) for san in sans.get_values_for_type(kind)) for kind in _SAN_TYPES}
+    dns, emails, ips, uris = by_kind.values()
+    return SubjectAltNames(dns=dns, emails=emails, ips=ips, uris=uris, others=tuple(others))
+
+
+_SAN_TYPES = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier)
+
+
+def _decode_utf8_string(value: bytes) -> str:
+    """Decode a DER UTF8String. Raise InvalidArgument for any other value."""
+    size = value[1] & 0x7F if len(value) > 1 and value[1] & 0x80 else 0
+    text = value[2 + size :]
+    length = int.from_bytes(value[2 : 2 + size]) if size else (value[1] if len(value) > 1 else -1)
+    try:
+        if value[0] != 0x0C or length != len(text):
+            raise ValueError
+        return text.decode()
+    except (ValueError, IndexError):
+        raise InvalidArgument("csr contains an otherName that is not a string", field="csr") from None

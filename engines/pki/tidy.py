@@ -1,0 +1,201 @@
+"""The tidy operation, which removes expired certificates, their revocation entries and unused ACME accounts.
+
+A request or auto-tidy starts the operation. It then runs in the background, one page at a time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+
+import msgspec
+
+from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Response, StorageView
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.walking import walk
+from holdfast.engines.pki import records
+from holdfast.engines.pki.acme import accounts
+from holdfast.engines.pki.records import AutoTidy, Certificate, Record
+from holdfast.engines.pki.revocation import RevocationPage, Revocations
+
+PAGE = 200
+"""The number of certificates that one step examines."""
+
+TIDY_FIELDS: Mapping[str, Field] = {
+    "tidy_cert_store": Boolean("Remove expired certificates from storage.", default=False),
+    "tidy_revoked_certs": Boolean("Remove expired certificates from the CRLs.", default=False),
+    "safety_buffer": Duration("How long after its expiry a certificate is removed.", default=AutoTidy().safety_s),
+    "tidy_acme": Boolean("Remove ACME accounts whose certificates have all expired.", default=False),
+    "acme_account_safety_buffer": Duration(
+        "How long after the expiry of its certificates an ACME account is removed.", default=AutoTidy().account_safety_s
+    ),
+}
+AUTO_TIDY_FIELDS: Mapping[str, Field] = {
+    "enabled": Boolean("Enable automatic tidying.", default=None),
+    "interval_duration": Duration("The interval between automatic tidy operations."),
+    **{name: type(one)(one.help, default=None) for name, one in TIDY_FIELDS.items()},
+}
+_AUTO_TIDY_ATTRIBUTES = {
+    "enabled": "enabled",
+    "interval_duration": "interval_s",
+    "tidy_cert_store": "certificates",
+    "tidy_revoked_certs": "revoked",
+    "safety_buffer": "safety_s",
+    "tidy_acme": "accounts",
+    "acme_account_safety_buffer": "account_safety_s",
+}
+
+
+class TidyOperation(Record, frozen=True, kw_only=True):
+    """The parameters and progress of the latest tidy operation.
+
+    left: the remaining stages (keys of _STAGES), starting with the current stage.
+    started, finished: Unix times. finished is 0 while the operation is running.
+    after: the last record that the current stage examined.
+    """
+
+    left: tuple[str, ...]
+    certificates: bool
+    revoked: bool
+    safety_s: int
+    started: int
+    finished: int = 0
+    after: str = ""
+    removed: int = 0
+    unlisted: int = 0
+    accounts: bool = False
+    account_safety_s: int = 0
+    accounts_removed: int = 0
+
+
+async def begin(ctx: HandlerContext, view: StorageView) -> Response:
+    """Start a tidy operation, unless one is running."""
+    data, latest = ctx.data, await records.find(view, "tidy", TidyOperation)
+    if latest is not None and not latest.finished:
+        return Response(warnings=("a tidy operation is already running: see tidy-status",))
+    started = _new_operation(AutoTidy(**{_AUTO_TIDY_ATTRIBUTES[name]: data[name] for name in TIDY_FIELDS}), ctx.now)
+    if not started.left:
+        return Response(warnings=("nothing to do: set tidy_cert_store, tidy_revoked_certs or tidy_acme to true",))
+    records.save(view, "tidy", started)
+    return Response(warnings=("the tidy operation has started in the background: see tidy-status",))
+
+
+async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
+    """Cancel the running tidy operation."""
+    latest = await records.find(view, "tidy", TidyOperation)
+    if latest is None or latest.finished:
+        return Response(warnings=("no tidy operation is running",))
+    records.save(view, "tidy", msgspec.structs.replace(latest, finished=int(ctx.now.timestamp())))
+    return await status(ctx, view)
+
+
+async def status(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the progress of the latest tidy operation."""
+    latest = await records.find(view, "tidy", TidyOperation)
+    if latest is None:
+        return Response(data={"state": "Inactive"})
+    return Response(
+        data={
+            "state": "Finished" if latest.finished else "Running",
+            "tidy_cert_store": latest.certificates,
+            "tidy_revoked_certs": latest.revoked,
+            "safety_buffer": latest.safety_s,
+            "time_started": _time(latest.started),
+            "time_finished": _time(latest.finished),
+            "cert_store_deleted_count": latest.removed,
+            "revoked_cert_deleted_count": latest.unlisted,
+            "error": None,
+            "tidy_acme": latest.accounts,
+            "acme_account_deleted_count": latest.accounts_removed,
+        }
+    )
+
+
+async def read_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the auto-tidy configuration."""
+    config = (await records.load_settings(view)).tidy
+    return Response(data={name: getattr(config, attribute) for name, attribute in _AUTO_TIDY_ATTRIBUTES.items()})
+
+
+async def write_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:
+    """Update the auto-tidy configuration."""
+    settings = await records.load_settings(view)
+    changes = {
+        attribute: ctx.data[name] for name, attribute in _AUTO_TIDY_ATTRIBUTES.items() if ctx.data[name] is not None
+    }
+    changed = msgspec.structs.replace(settings, tidy=msgspec.structs.replace(settings.tidy, **changes))
+    records.save(view, "settings", changed)
+    return await read_auto_tidy(ctx, view)
+
+
+async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
+    """Run one step of the tidy operation, starting auto-tidy if it is due. Return whether work remains."""
+    latest, automatic = await records.find(view, "tidy", TidyOperation), (await records.load_settings(view)).tidy
+    if latest is None or latest.finished:
+        due = (latest.started if latest else 0) + automatic.interval_s
+        new_operation = _new_operation(automatic, context.now)
+        if not (automatic.enabled and new_operation.left) or context.now.timestamp() < due:
+            return False
+        latest = new_operation
+    cutoff = int(context.now.timestamp()) - latest.safety_s
+    changed = await _STAGES[latest.left[0]](latest, cutoff, view)
+    if not changed.after:  # the stage is complete
+        changed = msgspec.structs.replace(changed, left=changed.left[1:])
+    if not changed.left:
+        changed = msgspec.structs.replace(changed, finished=int(context.now.timestamp()))
+    records.save(view, "tidy", changed)
+    return not changed.finished
+
+
+async def _certificates(tidying: TidyOperation, before: int, view: StorageView) -> TidyOperation:
+    names = await view.list("certs", after=tidying.after, limit=PAGE)
+    removed = 0
+    for name in names:
+        record = await records.find(view, f"certs/{name}", Certificate)
+        if record is not None and record.expires < before:
+            view.delete(f"certs/{name}")
+            removed += 1
+    after = names[-1] if len(names) >= PAGE else ""
+    return msgspec.structs.replace(tidying, removed=tidying.removed + removed, after=after)
+
+
+async def _revocations(tidying: TidyOperation, before: int, view: StorageView) -> TidyOperation:
+    (path,) = await walk(view, "taken", after=tidying.after, limit=1) or ("",)
+    if not path:
+        return msgspec.structs.replace(tidying, after="")
+    page = await records.find(view, f"taken/{path}", RevocationPage) or RevocationPage()
+    remaining = tuple(entry for entry in page.taken if entry[2] >= before)
+    if len(remaining) < len(page.taken):
+        records.save(view, f"taken/{path}", RevocationPage(taken=remaining))
+        summary = await records.find(view, f"revoked/{path.partition('/')[0]}", Revocations)
+        assert summary is not None, "pages have a head"
+        changed = msgspec.structs.replace(summary, count=summary.count + 1)  # invalidates cached CRLs
+        records.save(view, f"revoked/{path.partition('/')[0]}", changed)
+    unlisted = tidying.unlisted + len(page.taken) - len(remaining)
+    return msgspec.structs.replace(tidying, unlisted=unlisted, after=path)
+
+
+async def _accounts(tidying: TidyOperation, _before: int, view: StorageView) -> TidyOperation:
+    after, removed = await accounts.tidy(view, tidying.after, tidying.started, tidying.account_safety_s)
+    return msgspec.structs.replace(tidying, after=after, accounts_removed=tidying.accounts_removed + removed)
+
+
+_STAGES = {"certificates": _certificates, "revocations": _revocations, "accounts": _accounts}
+
+
+def _new_operation(what: AutoTidy, now: datetime) -> TidyOperation:
+    wanted = {"certificates": what.certificates, "revocations": what.revoked, "accounts": what.accounts}
+    return TidyOperation(
+        left=tuple(stage for stage, on in wanted.items() if on),
+        certificates=what.certificates,
+        revoked=what.revoked,
+        safety_s=what.safety_s,
+        started=int(now.timestamp()),
+        accounts=what.accounts,
+        account_safety_s=what.account_safety_s,
+    )
+
+
+def _time(unix_s: int) -> str | None:
+    return rfc3339(datetime.fromtimestamp(unix_s, UTC)) if unix_s else None

@@ -1,0 +1,319 @@
+"""Building and signing of certificates and CSRs. These functions use no storage and can run in a worker thread."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import NameOID
+
+from holdfast.engines.pki import certificate_policies as policies
+from holdfast.engines.pki import keys
+from holdfast.engines.pki.records import Urls
+from holdfast.proto.errors import InvalidArgument
+
+Digest = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
+
+USER_ID = x509.ObjectIdentifier("0.9.2342.19200300.100.1.1")
+
+_SUBJECT = {
+    "country": NameOID.COUNTRY_NAME,
+    "organization": NameOID.ORGANIZATION_NAME,
+    "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
+    "locality": NameOID.LOCALITY_NAME,
+    "province": NameOID.STATE_OR_PROVINCE_NAME,
+    "street_address": NameOID.STREET_ADDRESS,
+    "postal_code": NameOID.POSTAL_CODE,
+}
+_DIGESTS: dict[int, type[Digest]] = {256: hashes.SHA256, 384: hashes.SHA384, 512: hashes.SHA512}
+SIGNATURE_BITS = (0, *_DIGESTS)
+
+_USAGES = {
+    "digitalsignature": "digital_signature",
+    "contentcommitment": "content_commitment",
+    "keyencipherment": "key_encipherment",
+    "dataencipherment": "data_encipherment",
+    "keyagreement": "key_agreement",
+    "certsign": "key_cert_sign",
+    "crlsign": "crl_sign",
+    "encipheronly": "encipher_only",
+    "decipheronly": "decipher_only",
+}
+_EXT_KEY_USAGE_OIDS = {
+    "any": "2.5.29.37.0",
+    "serverauth": "1.3.6.1.5.5.7.3.1",
+    "clientauth": "1.3.6.1.5.5.7.3.2",
+    "codesigning": "1.3.6.1.5.5.7.3.3",
+    "emailprotection": "1.3.6.1.5.5.7.3.4",
+    "ipsecendsystem": "1.3.6.1.5.5.7.3.5",
+    "ipsectunnel": "1.3.6.1.5.5.7.3.6",
+    "ipsecuser": "1.3.6.1.5.5.7.3.7",
+    "timestamping": "1.3.6.1.5.5.7.3.8",
+    "ocspsigning": "1.3.6.1.5.5.7.3.9",
+    "microsoftservergatedcrypto": "1.3.6.1.4.1.311.10.3.3",
+    "netscapeservergatedcrypto": "2.16.840.1.113730.4.1",
+}
+
+
+class Subject(msgspec.Struct, frozen=True, kw_only=True):
+    """The attributes of a certificate's subject."""
+
+    common_name: str = ""
+    country: tuple[str, ...] = ()
+    organization: tuple[str, ...] = ()
+    ou: tuple[str, ...] = ()
+    locality: tuple[str, ...] = ()
+    province: tuple[str, ...] = ()
+    street_address: tuple[str, ...] = ()
+    postal_code: tuple[str, ...] = ()
+    serial_number: str = ""
+    user_ids: tuple[str, ...] = ()
+
+
+class SubjectAltNames(msgspec.Struct, frozen=True, kw_only=True):
+    """Subject alternative names. `others` holds otherName entries as (OID, string) pairs."""
+
+    dns: tuple[str, ...] = ()
+    emails: tuple[str, ...] = ()
+    ips: tuple[str, ...] = ()
+    uris: tuple[str, ...] = ()
+    others: tuple[tuple[str, str], ...] = ()
+
+
+class SigningCa(msgspec.Struct, frozen=True, kw_only=True):
+    """The signing CA. `certificate` is None for self-signing. `pss` selects PSS padding for RSA keys."""
+
+    certificate: bytes | None = None
+    private: bytes
+    signature_bits: int = 0
+    pss: bool = False
+
+    def __repr__(self) -> str:
+        return "<SigningCa>"
+
+
+class CertificateTemplate(msgspec.Struct, frozen=True, kw_only=True):
+    """The contents of a certificate to be signed.
+
+    public: the public key as SubjectPublicKeyInfo DER.
+    not_before, not_after: Unix times.
+    request: a DER CSR. If set, its subject replaces `subject`.
+    taken: extensions copied verbatim from a CSR, as (OID, critical, value).
+    path_length: the maximum number of intermediate CAs below this CA, or -1 for no limit.
+    constraints: whether a leaf certificate gets a basic constraints extension with CA:false.
+    purposes: the extended key usages, as OIDs.
+    policies: the certificate policies, in the format of `PolicyIdentifiers`.
+    """
+
+    public: bytes
+    serial: int = 0
+    not_before: int = 0
+    not_after: int = 0
+    subject: Subject = Subject()
+    request: bytes = b""
+    names: SubjectAltNames = SubjectAltNames()
+    taken: tuple[tuple[str, bool, bytes], ...] = ()
+    authority: bool = False
+    path_length: int = -1
+    constraints: bool = False
+    key_usage: tuple[str, ...] = ()
+    purposes: tuple[str, ...] = ()
+    policies: tuple[str, ...] = ()
+    permitted_dns: tuple[str, ...] = ()
+    urls: Urls = Urls()
+
+
+def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> bytes:
+    """Sign a certificate and return it in DER. `key`, if set, replaces the CA's private key.
+
+    Raise InvalidArgument if a value cannot be encoded in X.509.
+    """
+    public = keys.load_public(plan.public)
+    signer = x509.load_der_x509_certificate(authority.certificate) if authority.certificate else None
+    try:
+        subject = _csr_subject(plan.request) if plan.request else name_of(plan.subject)
+        builder = (
+            x509.CertificateBuilder()
+            .subject_name(subject)
+            .issuer_name(signer.subject if signer else subject)
+            .public_key(public)  # type: ignore[arg-type]
+            .serial_number(plan.serial)
+            .not_valid_before(datetime.fromtimestamp(plan.not_before, UTC))
+            .not_valid_after(datetime.fromtimestamp(plan.not_after, UTC))
+        )
+        for extension, critical in _extensions(plan, signer, unnamed=not list(subject)):
+            builder = builder.add_extension(extension, critical)
+        key = key or keys.load_signing_key(authority.private)
+        certificate = builder.sign(
+            key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss)
+        )
+    except (ValueError, TypeError, OverflowError) as error:
+        raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
+    return certificate.public_bytes(Encoding.DER)
+
+
+def build_csr(
+    subject: Subject, names: SubjectAltNames, authority: SigningCa, *, constraints: bool, key: Any = None
+) -> bytes:
+    """Build a CSR and return it in DER. `key`, if set, replaces the private key in `authority`.
+
+    Raise InvalidArgument if a value cannot be encoded in X.509.
+    """
+    try:
+        builder = x509.CertificateSigningRequestBuilder(name_of(subject))
+        if sans := list(_general_names(names)):
+            builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
+        if constraints:
+            builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        key = key or keys.load_signing_key(authority.private)
+        csr = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
+    except (ValueError, TypeError) as error:
+        raise InvalidArgument(f"the CSR cannot be encoded: {_reason(error)}") from None
+    return csr.public_bytes(Encoding.DER)
+
+
+def digest(key: object, bits: int) -> Digest | None:
+    """Return the signature hash, or None for Ed25519. If `bits` is 0, match an EC key's size; RSA uses SHA-256."""
+    if isinstance(key, ec.EllipticCurvePrivateKey) and not bits:
+        bits = 256 if key.key_size <= 256 else 384 if key.key_size <= 384 else 512
+    return _DIGESTS[bits or 256]() if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
+
+
+def _padding(key: object, *, pss: bool) -> padding.PSS | None:
+    if not (pss and isinstance(key, rsa.RSAPrivateKey)):
+        return None
+    return padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.DIGEST_LENGTH)
+
+
+def name_of(subject: Subject) -> x509.Name:
+    """Convert a subject to an X.509 name. Raise ValueError if an attribute is invalid."""
+    parts = []
+    for attribute, kind in _SUBJECT.items():
+        if values := getattr(subject, attribute):
+            parts.append(x509.RelativeDistinguishedName([x509.NameAttribute(kind, value) for value in set(values)]))
+    parts += [x509.RelativeDistinguishedName([x509.NameAttribute(USER_ID, value)]) for value in subject.user_ids]
+    for kind, value in ((NameOID.COMMON_NAME, subject.common_name), (NameOID.SERIAL_NUMBER, subject.serial_number)):
+        if value:
+            parts.append(x509.RelativeDistinguishedName([x509.NameAttribute(kind, value)]))
+    return x509.Name(parts)
+
+
+def purposes(names: Iterable[str]) -> tuple[str, ...]:
+    """Convert extended key usage names to OIDs. Unknown names are ignored, as in Vault."""
+    return tuple(_EXT_KEY_USAGE_OIDS[name] for name in map(_normalize_usage, names) if name in _EXT_KEY_USAGE_OIDS)
+
+
+def usages(names: Iterable[str]) -> tuple[str, ...]:
+    """Convert key usage names to `x509.KeyUsage` argument names. Unknown names are ignored, as in Vault."""
+    return tuple(_USAGES[name] for name in map(_normalize_usage, names) if name in _USAGES)
+
+
+def _normalize_usage(name: str) -> str:
+    return name.strip().lower().replace("_", "").removeprefix("keyusage").removeprefix("extkeyusage")
+
+
+def _csr_subject(request: bytes) -> x509.Name:
+    """Return the subject of a DER CSR."""
+    return x509.load_der_x509_csr(request).subject
+
+
+def _extensions(
+    plan: CertificateTemplate, signer: x509.Certificate | None, *, unnamed: bool
+) -> Iterable[tuple[x509.ExtensionType, bool]]:
+    public = keys.load_public(plan.public)
+    if plan.authority:
+        usage: Sequence[str] = ("key_cert_sign", "crl_sign", *plan.key_usage)
+        length = None if plan.path_length < 0 else plan.path_length
+        yield x509.BasicConstraints(ca=True, path_length=length), True
+    else:
+        usage = plan.key_usage
+        if plan.constraints:
+            yield x509.BasicConstraints(ca=False, path_length=None), True
+    if usage:
+        chosen = {name: name in usage for name in _USAGES.values()}
+        if not chosen["key_agreement"]:  # these two usages require keyAgreement
+            chosen["encipher_only"] = chosen["decipher_only"] = False
+        yield x509.KeyUsage(**chosen), True
+    if plan.purposes:
+        yield x509.ExtendedKeyUsage([x509.ObjectIdentifier(item) for item in plan.purposes]), False
+    yield x509.SubjectKeyIdentifier.from_public_key(public), False  # type: ignore[arg-type]
+    own_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(public)  # type: ignore[arg-type]
+    yield own_key_id if signer is None else authority_id(signer), False
+    if sans := list(_general_names(plan.names)):
+        yield x509.SubjectAlternativeName(sans), unnamed
+    if plan.policies:
+        yield (
+            x509.CertificatePolicies([policies.policy_information(item) for item in plan.policies]),
+            False,
+        )
+    if plan.permitted_dns:
+        yield x509.NameConstraints([x509.DNSName(item) for item in plan.permitted_dns], None), True
+    for kind, critical, value in plan.taken:
+        yield x509.UnrecognizedExtension(x509.ObjectIdentifier(kind), value), critical
+    yield from _url_extensions(plan.urls)
+
+
+def authority_id(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
+    """Return the authority key identifier for certificates and CRLs that `signer` signs."""
+    try:
+        subject_key_id = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(subject_key_id)
+    except x509.ExtensionNotFound:
+        return x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # type: ignore[arg-type]
+
+
+def _url_extensions(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
+    """Yield the AIA, CRL distribution points and freshest CRL extensions."""
+    kinds = (
+        (x509.oid.AuthorityInformationAccessOID.OCSP, urls.ocsp_servers),
+        (x509.oid.AuthorityInformationAccessOID.CA_ISSUERS, urls.issuing_certificates),
+    )
+    access = [
+        x509.AccessDescription(kind, x509.UniformResourceIdentifier(url))
+        for kind, locations in kinds
+        for url in locations
+    ]
+    if access:
+        yield x509.AuthorityInformationAccess(access), False
+    if urls.crl_distribution_points:
+        yield x509.CRLDistributionPoints(_distribution_points(urls.crl_distribution_points)), False
+    if urls.delta_crl_distribution_points:
+        yield x509.FreshestCRL(_distribution_points(urls.delta_crl_distribution_points)), False
+
+
+def _distribution_points(places: Iterable[str]) -> list[x509.DistributionPoint]:
+    return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in places]
+
+
+def _general_names(names: SubjectAltNames) -> Iterable[x509.GeneralName]:
+    yield from map(x509.DNSName, names.dns)
+    yield from map(x509.RFC822Name, names.emails)
+    yield from (x509.IPAddress(ipaddress.ip_address(address)) for address in names.ips)
+    yield from map(x509.UniformResourceIdentifier, names.uris)
+    for kind, text in names.others:
+        yield x509.OtherName(x509.ObjectIdentifier(kind), _utf8_string(text))
+
+
+def _utf8_string(text: str) -> bytes:
+    """Encode a string as a DER UTF8String."""
+    value = text.encode()
+    length = len(value)
+    if length < 128:
+        return bytes((0x0C, length)) + value
+    size = length.to_bytes((length.bit_length() + 7) // 8)
+    return bytes((0x0C, 0x80 | len(size))) + size + value
+
+
+def _reason(error: Exception) -> str:
+    """Describe an encoding error without the library's message, which may quote a value."""
+    text = str(error)
+    if "length" in text.lower():
+        return "a subject attribute is empty or too long (a common name can have at most 64 characters)"
+    return "a name, an OID or a time is not valid in X.509"

@@ -1,0 +1,113 @@
+"""One-time SSH passwords (OTPs). `vault-ssh-helper` on the server verifies a password, which consumes it.
+
+otp/<hash>   the password's user and server (`Password`), stored until it is used or its lease expires
+"""
+
+from __future__ import annotations
+
+import hashlib
+import ipaddress
+import uuid
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
+from holdfast.core.plugin.forms import Networks, contained
+from holdfast.proto.errors import Corruption, InvalidArgument
+
+ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
+"""The request and response with which `vault-ssh-helper -verify-only` tests its connection."""
+
+OTP_ROLE_FIELDS: Mapping[str, Field] = {
+    "cidr_list": Networks("The networks of the servers for which passwords may be generated."),
+    "exclude_cidr_list": Networks("Networks to exclude from cidr_list."),
+    "port": Integer(
+        "The SSH port, which is returned to the client with the password.", minimum=1, maximum=65_535, default=22
+    ),
+}
+CREDENTIAL: Mapping[str, Field] = {
+    "ip": Text("The server's IP address.", required=True),
+    "username": Text("The user name on the server. Defaults to the role's default_user."),
+}
+VERIFY = {"otp": Text("The one-time password.", required=True, secret=True)}
+LOOKUP = {"ip": Text("The server's IP address.", required=True)}
+
+
+class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
+    """A stored OTP role."""
+
+    format: int = 1
+    allowed_users: tuple[str, ...]
+    default_user: str
+    cidr_list: tuple[str, ...]
+    exclude_cidr_list: tuple[str, ...]
+    port: int
+
+    def serves(self, ip: str) -> bool:
+        """Return whether the role allows passwords for the server at `ip`."""
+        host = f"[{ip}]:0"
+        return (
+            bool(self.cidr_list)
+            and contained(host, self.cidr_list)
+            and not (self.exclude_cidr_list and contained(host, self.exclude_cidr_list))
+        )
+
+
+class Password(msgspec.Struct, frozen=True, kw_only=True):
+    """The server, user and role of an unused one-time password."""
+
+    format: int = 1
+    ip: str
+    username: str
+    role_name: str
+
+
+def otp_role_from_request(data: Mapping[str, Any]) -> PasswordRole:
+    """Build an OTP role from request parameters. Raise InvalidArgument if default_user is missing."""
+    if not data["default_user"]:
+        raise InvalidArgument("default_user is missing: an OTP role requires it", field="default_user")
+    return PasswordRole(**{name: data[name] for name in ("allowed_users", "default_user", *OTP_ROLE_FIELDS)})
+
+
+async def password(ctx: HandlerContext, view: StorageView, role: PasswordRole) -> Response:
+    """Generate a one-time password that expires with its lease."""
+    ip, username = address(ctx.data["ip"]), ctx.data["username"] or role.default_user
+    if not role.serves(ip):
+        raise InvalidArgument("the role does not allow this IP address", field="ip")
+    if username != role.default_user and "*" not in role.allowed_users and username not in role.allowed_users:
+        raise InvalidArgument("the role does not allow this username", field="username")
+    key = str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
+    record = Password(ip=ip, username=username, role_name=ctx.fields["role"])
+    view.put(_path(key), msgspec.msgpack.encode(record))
+    data = {"ip": ip, "key": key, "key_type": "otp", "port": role.port, "username": username}
+    return Response(data=data, lease=NewLease(renewable=False, private={"otp": _path(key)}))
+
+
+async def verify(ctx: HandlerContext, view: StorageView) -> Response:
+    """Consume a one-time password, and return its server, role and user."""
+    if ctx.data["otp"] == ECHO:
+        return Response(data={"message": ECHOED})
+    path = _path(ctx.data["otp"])
+    record = await view.get(path)
+    if record is None:
+        raise InvalidArgument("the one-time password is unknown, already used or expired", field="otp")
+    try:
+        otp = msgspec.msgpack.decode(record, type=Password)
+    except MALFORMED:
+        raise Corruption("a one-time password's record is corrupt: restore this node from its peers") from None
+    view.delete(path)
+    return Response(data={"ip": otp.ip, "role_name": otp.role_name, "username": otp.username})
+
+
+def address(text: str) -> str:
+    """Normalize an IP address. Raise InvalidArgument if it is invalid."""
+    try:
+        return str(ipaddress.ip_address(text.strip()))
+    except ValueError:
+        raise InvalidArgument("ip must be an IP address", field="ip") from None
+
+
+def _path(key: str) -> str:
+    return f"otp/{hashlib.sha256(key.encode(errors='surrogatepass')).hexdigest()}"

@@ -1,0 +1,323 @@
+"""The encode, decode and token endpoints of a role, for single values and batches."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from holdfast.core.plugin import Base64, Duration, Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin.forms import Metadata, matches
+from holdfast.core.plugin.helpers.batches import answer
+from holdfast.core.plugin.records import find
+from holdfast.engines.transform import templates, tokens
+from holdfast.engines.transform.ff1 import Ff1
+from holdfast.engines.transform.records import (
+    GENERATED,
+    INTERNAL,
+    MASKING,
+    SUPPLIED,
+    TOKENIZATION,
+    Key,
+    Role,
+    Transformation,
+    alphabet_of,
+    template_of,
+)
+from holdfast.engines.transform.tokens import TokenStore
+from holdfast.proto.errors import InvalidArgument
+
+TWEAK_BYTES = 7
+_VALUE_BYTES_MAX = 4096
+_LENGTH_MAX = 256
+"""The maximum number of characters to encrypt. The cost is quadratic in the length."""
+
+_STEPS_MAX = 200
+"""The maximum number of times to re-encrypt a value until it matches its pattern (cycle walking)."""
+
+_YIELD_EVERY = 10
+"""How many values to process before yielding to the event loop."""
+
+_TRANSFORMATION = Text("The name of the transformation. Required if the role has several.")
+_TWEAK = Base64("The tweak for format-preserving encryption: 7 bytes in base64.")
+_EXPIRATION = Text('The token\'s expiration time, such as 2027-01-31T00:00:00Z, or "any".')
+
+ENCODE: Mapping[str, Field] = {
+    "value": Text("The value to encode.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "transformation": _TRANSFORMATION,
+    "tweak": _TWEAK,
+    "ttl": Duration("The TTL of the token.", default=0),
+    "expiration": Text("The token's expiration time, instead of ttl, such as 2027-01-31T00:00:00Z."),
+    "metadata": Metadata("Metadata to store with the token.", default=None, bytes_max=4096),
+}
+DECODE: Mapping[str, Field] = {
+    "value": Text("The encoded value.", bytes_max=_VALUE_BYTES_MAX),
+    "transformation": _TRANSFORMATION,
+    "tweak": _TWEAK,
+}
+TOKEN: Mapping[str, Field] = {
+    "value": Text("A token or a plaintext value, depending on the operation.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "transformation": _TRANSFORMATION,
+}
+FIND: Mapping[str, Field] = {
+    **TOKEN,
+    "expiration": _EXPIRATION,
+    "min_expiration": Text("The earliest expiration time to match."),
+    "max_expiration": Text("The latest expiration time to match."),
+}
+REMOVE: Mapping[str, Field] = {
+    "token": Text("The token.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "transformation": _TRANSFORMATION,
+}
+
+
+@dataclass
+class _BatchContext:
+    """The state of one request. Caches transformations and ciphers across the items of a batch."""
+
+    ctx: HandlerContext
+    view: StorageView
+    role: Role
+    known: dict[str, tuple[Transformation, Key]]
+    ciphers: dict[str, Ff1]
+    count: int = 0
+
+    async def by(self, item: Mapping[str, Any], kind: str = "") -> tuple[str, Transformation, Key]:
+        """Return the name, configuration and key of an item's transformation.
+
+        Raise InvalidArgument if the role may not use it, or if `kind` is set and its type differs.
+        """
+        self.count += 1
+        if self.count % _YIELD_EVERY == 0:
+            await asyncio.sleep(0)
+        name = item["transformation"]
+        if not name:
+            if len(self.role.transformations) != 1:
+                raise InvalidArgument(
+                    "transformation is required, because the role has several", field="transformation"
+                )
+            [name] = self.role.transformations
+        if name not in self.known:
+            self.known[name] = await self._allowed(name)
+        transformation, key = self.known[name]
+        if kind and transformation.type != kind:
+            raise InvalidArgument(f"this operation requires a transformation of type {kind}", field="transformation")
+        return name, transformation, key
+
+    async def _allowed(self, name: str) -> tuple[Transformation, Key]:
+        transformation = await find(self.view, f"transformation/{name}", Transformation) if "/" not in name else None
+        role = self.ctx.fields["role"]
+        allowed = transformation is not None and any(matches(pattern, role) for pattern in transformation.allowed_roles)
+        if transformation is None or name not in self.role.transformations or not allowed:
+            raise InvalidArgument(
+                "the role may not use this transformation: it must be in the role's transformations, and the"
+                " role in its allowed_roles",
+                field="transformation",
+            )
+        key = await find(self.view, f"key/{name}", Key) or Key(secret=b"", tweak=b"")
+        return transformation, key
+
+    async def tokens(self, item: Mapping[str, Any]) -> TokenStore:
+        """Return the token store of an item's transformation."""
+        name, transformation, key = await self.by(item, TOKENIZATION)
+        return TokenStore(self.ctx, self.view, name, transformation, key)
+
+
+ItemHandler = Callable[[_BatchContext, Mapping[str, Any]], Awaitable[dict[str, Any]]]
+
+
+def _batch_handler(
+    members: Mapping[str, Field], serve: ItemHandler
+) -> Callable[[HandlerContext, StorageView], Awaitable[Response]]:
+    async def handler(ctx: HandlerContext, view: StorageView) -> Response:
+        role = await find(view, f"role/{ctx.fields['role']}", Role) if "/" not in ctx.fields["role"] else None
+        if role is None:
+            raise InvalidArgument("the role does not exist: create it at role/<name>", field="role")
+        work, about = _BatchContext(ctx, view, role, {}, {}), next(iter(members))
+
+        async def one(item: Mapping[str, Any]) -> dict[str, Any]:
+            if not item[about]:
+                raise InvalidArgument(f"{about} is missing", field=about)
+            return await serve(work, item)
+
+        return await answer(ctx.data, members, one)
+
+    return handler
+
+
+async def _encode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    name, transformation, key = await work.by(item)
+    if transformation.type == TOKENIZATION:
+        expires = _expires(work.ctx, item, transformation.max_ttl)
+        token = await TokenStore(work.ctx, work.view, name, transformation, key).make(
+            item["value"], expires, item["metadata"] or {}
+        )
+        return {"encoded_value": token}
+    template = await template_of(work.view, transformation.template)
+    spans, text = templates.extract_groups(template.pattern, item["value"])
+    if transformation.type == MASKING:
+        return {
+            "encoded_value": templates.replace_groups(
+                item["value"], spans, transformation.masking_character * len(text)
+            )[0]
+        }
+    tweak, added = _tweak(transformation, key, item), dict[str, str]()
+    if transformation.tweak_source == GENERATED:
+        tweak = work.ctx.random_bytes(TWEAK_BYTES)
+        added["tweak"] = base64.b64encode(tweak).decode()
+    cipher = await _cipher(work, name, template.alphabet, key, text)
+    whole, groups = _cycle_walk(template.pattern, item["value"], spans, text, lambda one: cipher.encrypt(one, tweak))
+    if template.encode_format:
+        whole = templates.expand_format(template.pattern, template.encode_format, groups)
+        if templates.compile_pattern(template.pattern).fullmatch(whole) is None:
+            raise InvalidArgument(
+                "the template's pattern does not match its encode_format, so the result could not be decoded"
+            )
+    return {"encoded_value": whole, **added}
+
+
+async def _decode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    name, transformation, key = await work.by(item)
+    if transformation.type == MASKING:
+        raise InvalidArgument("a masked value cannot be decoded", field="transformation")
+    if transformation.type == TOKENIZATION:
+        return {"decoded_value": await TokenStore(work.ctx, work.view, name, transformation, key).value(item["value"])}
+    template = await template_of(work.view, transformation.template)
+    spans, text = templates.extract_groups(template.pattern, item["value"])
+    tweak = _tweak(transformation, key, item)
+    cipher = await _cipher(work, name, template.alphabet, key, text)
+    whole, groups = _cycle_walk(template.pattern, item["value"], spans, text, lambda one: cipher.decrypt(one, tweak))
+    if format_name := work.ctx.fields.get("decode_format"):
+        if format_name not in template.decode_formats:
+            raise InvalidArgument("the template has no such decode format", field="decode_format")
+        whole = templates.expand_format(template.pattern, template.decode_formats[format_name], groups)
+    return {"decoded_value": whole}
+
+
+def _cycle_walk(
+    pattern: str, value: str, spans: Sequence[tuple[int, int]], text: str, step: Callable[[str], str]
+) -> tuple[str, list[str]]:
+    """Apply `step` to the capture groups, and return the new value and its groups.
+
+    The pattern may be stricter than the alphabet (no leading zero, for example), so repeat the step until the pattern
+    matches (cycle walking). This ensures that every encoded value can be decoded.
+    """
+    for _ in range(_STEPS_MAX):
+        text = step(text)
+        whole, groups = templates.replace_groups(value, spans, text)
+        if templates.matches_spans(pattern, whole, spans):
+            return whole, groups
+    raise InvalidArgument(
+        "the template's pattern matches too few strings of its alphabet: use an alphabet of only the"
+        " characters that the pattern matches"
+    )
+
+
+async def _cipher(work: _BatchContext, name: str, alphabet: str, key: Key, text: str) -> Ff1:
+    if len(text) > _LENGTH_MAX:
+        raise InvalidArgument(
+            f"format-preserving encryption supports at most {_LENGTH_MAX} characters: use the transit engine",
+            field="value",
+        )
+    if name not in work.ciphers:
+        work.ciphers[name] = Ff1(key.secret, await alphabet_of(work.view, alphabet))
+    return work.ciphers[name]
+
+
+def _tweak(found: Transformation, key: Key, item: Mapping[str, Any]) -> bytes:
+    supplied: bytes = item["tweak"] or b""
+    if found.tweak_source == INTERNAL:
+        if supplied:
+            raise InvalidArgument("the transformation provides its own tweak: omit tweak", field="tweak")
+        return key.tweak
+    needed = found.tweak_source == SUPPLIED or supplied
+    if needed and len(supplied) != TWEAK_BYTES:
+        raise InvalidArgument(f"tweak must be {TWEAK_BYTES} bytes in base64", field="tweak")
+    return supplied
+
+
+def _expires(ctx: HandlerContext, item: Mapping[str, Any], max_ttl: int) -> int:
+    """Return a new token's expiration as a Unix time, or 0 if it never expires."""
+    if item["ttl"] and item["expiration"]:
+        raise InvalidArgument("ttl and expiration conflict: send only one of them", field="expiration")
+    now = int(ctx.now.timestamp())
+    expires = (
+        _parse_timestamp(item["expiration"], "expiration")
+        if item["expiration"]
+        else now + item["ttl"]
+        if item["ttl"]
+        else 0
+    )
+    if expires and expires <= now:
+        raise InvalidArgument("expiration is in the past", field="expiration")
+    return min(expires or now + max_ttl, now + max_ttl) if max_ttl else expires
+
+
+def _parse_timestamp(text: str, field: str) -> int:
+    try:
+        timestamp = datetime.fromisoformat(text)
+        if timestamp.tzinfo is None:
+            raise ValueError
+        return int(timestamp.timestamp())
+    except (ValueError, OverflowError):
+        raise InvalidArgument(f"{field} must be a time such as 2027-01-31T00:00:00Z", field=field) from None
+
+
+async def _validate(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    return {"valid": await (await work.tokens(item)).find(item["value"]) is not None}
+
+
+async def _metadata(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    record = await (await work.tokens(item)).find(item["value"])
+    if record is None:
+        raise InvalidArgument("the token does not exist or has expired", field="value")
+    return {"metadata": record.metadata, "expiration_time": tokens.format_expiration(record.expires)}
+
+
+async def _tokenized(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    return {"tokenized": bool(await (await work.tokens(item)).of_value(item["value"]))}
+
+
+async def _find_tokens(work: _BatchContext, item: Mapping[str, Any]) -> tuple[TokenStore, list[str]]:
+    """Return the token store, and the tokens of a value whose expiration matches the request."""
+    store = await work.tokens(item)
+    first, last, expiration = item["min_expiration"], item["max_expiration"], item["expiration"]
+    if bool(first) != bool(last) or (first and expiration):
+        raise InvalidArgument("send expiration, or min_expiration and max_expiration", field="expiration")
+    expirations = await store.of_value(item["value"])
+    if first:
+        earliest, latest = _parse_timestamp(first, "min_expiration"), _parse_timestamp(last, "max_expiration")
+        expirations = [end for end in expirations if end and earliest <= end <= latest]
+    elif expiration != "any":
+        wanted = _parse_timestamp(expiration, "expiration") if expiration else 0
+        expirations = [end for end in expirations if end == wanted]
+    return store, [store.known(item["value"], end) for end in expirations]
+
+
+async def _lookup(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    return {"tokens": (await _find_tokens(work, item))[1]}
+
+
+async def _remove_by_value(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    store, matching = await _find_tokens(work, item)
+    for token in matching:
+        await store.remove(token)
+    return {}
+
+
+async def _remove(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
+    await (await work.tokens(item)).remove(item["token"])
+    return {}
+
+
+encode = _batch_handler(ENCODE, _encode)
+decode = _batch_handler(DECODE, _decode)
+validate = _batch_handler(TOKEN, _validate)
+metadata = _batch_handler(TOKEN, _metadata)
+tokenized = _batch_handler(TOKEN, _tokenized)
+lookup = _batch_handler(FIND, _lookup)
+remove_by_value = _batch_handler(FIND, _remove_by_value)
+remove = _batch_handler(REMOVE, _remove)

@@ -1,0 +1,167 @@
+"""Soft deletion: a deleted key can be recovered until it is purged or its recovery window ends.
+
+deleted/<name>        the key record with its deletion and purge times (`DeletedKey`); the material is not moved
+purge/<hour>/<name>   an index of scheduled purges, by hours since the Unix epoch
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
+from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
+from holdfast.core.plugin.helpers.soft_delete import rules
+from holdfast.core.plugin.names import names_in, paced
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.engines.transit import store
+from holdfast.engines.transit.keyring import Key
+from holdfast.engines.transit.version_response import describe_version
+from holdfast.proto.errors import AlreadyExists, Corruption, FailedPrecondition, NotFound
+
+DELETED = "deleted"
+PURGE = "purge"
+PURGES_PER_RUN = 100
+"""The maximum number of keys purged in one periodic run."""
+
+
+class DeletedKey(msgspec.Struct, frozen=True, kw_only=True):
+    """A soft-deleted key. `protected` is whether purge protection was enabled when it was deleted."""
+
+    format: int = 1
+    key: Key
+    deleted: datetime
+    purged: datetime
+    protected: bool = False
+
+
+async def describe_with_rules(view: StorageView, name: str, key: Key, number: int) -> dict[str, Any]:
+    """Describe a version with its attributes and the mount's deletion rules."""
+    return describe_version(name, key, number) | (await rules(view)).shown()
+
+
+async def delete(ctx: HandlerContext, view: StorageView) -> Response:
+    """Soft-delete a key."""
+    name = ctx.fields["name"]
+    key = await store.find(view, name)
+    if key is None:
+        raise NotFound("no key with this name exists")
+    await check_name_available(view, name)
+    deletion_rules = await rules(view)
+    deleted = DeletedKey(
+        key=key, deleted=ctx.now, purged=deletion_rules.purged(ctx.now), protected=deletion_rules.purge_protection
+    )
+    store.remove_metadata(view, name, key)
+    view.put(f"{DELETED}/{name}", msgspec.msgpack.encode(deleted))
+    view.put(_purge_index_path(name, deleted), b"")
+    return Response(data=await _describe_deleted(view, name, deleted))
+
+
+async def read(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return a soft-deleted key's metadata."""
+    return Response(data=await _describe_deleted(view, ctx.fields["name"], await _load(view, ctx.fields["name"])))
+
+
+async def list_deleted(ctx: HandlerContext, view: StorageView) -> Response:
+    """List the soft-deleted keys."""
+    names, warnings = await names_in(ctx, view, DELETED)
+    info = {
+        name: await _describe_deleted(view, name, deleted)
+        async for name in paced(names)
+        if (deleted := await _find(view, name))
+    }
+    return Response(data={"keys": names, "key_info": info}, warnings=warnings)
+
+
+async def recover(ctx: HandlerContext, view: StorageView) -> Response:
+    """Recover a soft-deleted key."""
+    name = ctx.fields["name"]
+    deleted = await _load(view, name)
+    if await store.find(view, name) is not None:
+        raise AlreadyExists("another key with this name exists: delete that key first")
+    _delete_records(view, name, deleted)
+    store.save(view, name, None, deleted.key, {})
+    return Response(data=await describe_with_rules(view, name, deleted.key, deleted.key.latest))
+
+
+async def purge(ctx: HandlerContext, view: StorageView) -> Response:
+    """Permanently remove a soft-deleted key."""
+    name = ctx.fields["name"]
+    deleted = await _load(view, name)
+    if deleted.protected:
+        raise FailedPrecondition(
+            "this key is under purge protection: it is removed when its recovery window has passed"
+        )
+    if deleted.key.obeys_deletion_allowed and not deleted.key.deletion_allowed:
+        raise FailedPrecondition(
+            "this key cannot be purged during its recovery window: recover it and set deletion_allowed at"
+            " keys/<name>/config"
+        )
+    _remove(view, name, deleted)
+    return Response()
+
+
+async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
+    """Purge keys whose recovery window has ended. Return whether more may be due."""
+    hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
+    for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
+        names = await view.list(f"{PURGE}/{hour}", limit=PURGES_PER_RUN)
+        records = {name: await _find(view, name) for name in names}
+        overdue = {
+            name: record for name, record in records.items() if record is not None and record.purged <= context.now
+        }
+        for name, deleted in overdue.items():
+            _remove(view, name, deleted)
+        if overdue:
+            return True
+    return False
+
+
+async def check_name_available(view: StorageView, name: str) -> None:
+    """Raise AlreadyExists while a deleted key has this name."""
+    if await _find(view, name) is not None:
+        raise AlreadyExists("a deleted key has this name: recover it or purge it")
+
+
+def _remove(view: StorageView, name: str, deleted: DeletedKey) -> None:
+    _delete_records(view, name, deleted)
+    store.remove_material(view, deleted.key)
+
+
+def _delete_records(view: StorageView, name: str, deleted: DeletedKey) -> None:
+    view.delete(f"{DELETED}/{name}")
+    view.delete(_purge_index_path(name, deleted))
+
+
+def _purge_index_path(name: str, deleted: DeletedKey) -> str:
+    return f"{PURGE}/{store.hour_of(deleted.purged)}/{name}"
+
+
+async def _describe_deleted(view: StorageView, name: str, deleted: DeletedKey) -> dict[str, Any]:
+    times = {"deleted": unix_s(deleted.deleted), "purged": unix_s(deleted.purged)}
+    data = await describe_with_rules(view, name, deleted.key, deleted.key.latest)
+    return data | times | {"purge_protection": deleted.protected}
+
+
+async def _load(view: StorageView, name: str) -> DeletedKey:
+    deleted = await _find(view, name)
+    if deleted is None:
+        raise NotFound("no deleted key with this name exists")
+    return deleted
+
+
+async def _find(view: StorageView, name: str) -> DeletedKey | None:
+    return await view.parsed(f"{DELETED}/{name}", _parse)
+
+
+def _parse(record: bytes | None) -> DeletedKey | None:
+    if record is None:
+        return None
+    try:
+        deleted = msgspec.msgpack.decode(record, type=DeletedKey)
+        _ = deleted.key.kind, deleted.key.versions[deleted.key.latest]
+    except (*MALFORMED, KeyError):
+        raise Corruption("a deleted key's record is corrupt: restore this node from its peers") from None
+    return deleted

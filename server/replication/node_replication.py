@@ -1,0 +1,165 @@
+"""Integrates replication with the rest of a node: restricts requests, writes and background jobs according to the
+cluster's role. A cluster without replication has no overhead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+
+from holdfast.cluster.leader_loop import PAUSE_S
+from holdfast.cluster.peer.network import PeerNetwork
+from holdfast.cluster.peer.tls import certificates
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal.seal import SealManager
+from holdfast.core import tokens
+from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.core import Core
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.namespaces.table import NAMESPACES_MAX
+from holdfast.core.watch import Watches
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
+from holdfast.server.config import NodeConfig
+from holdfast.server.member_version import query_supported_level, serve_supported_level
+from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
+from holdfast.server.replication.filters import PathFilters
+from holdfast.server.replication.metrics import ReplicationCollector
+from holdfast.server.replication.readiness import Readiness
+from holdfast.server.sys.replication import ReplicationPaths
+from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.feature_level import NEWEST_LEVEL
+from holdfast.storage.transaction import Transaction
+
+Step = Callable[[], Awaitable[float]]
+
+COMMIT_S = 10.0
+
+MEMBER_S = 5.0
+"""How long a member has to report its version."""
+
+
+class NodeReplication(Replication):
+    """The replication subsystem of a node. proposing: the consensus that the node's other components write through."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        raft: RaftNode,
+        network: PeerNetwork,
+        proposing: InstrumentedConsensus,
+        barrier: Callable[[], Barrier],
+        metrics: Metrics,
+        runtime: Runtime,
+    ) -> None:
+        super().__init__(
+            raft,
+            network,
+            authority=certificates(Path(config.cluster.tls.ca_file).read_bytes()),
+            on_change=self._standing_changed,
+            on_failure=metrics.leader_work_failed,
+            runtime=runtime,
+        )
+        self._config = config
+        self._members = network
+        serve_supported_level(network)
+        self._proposing = proposing
+        self.readiness = Readiness(self, raft, barrier, runtime)
+        metrics.add_collector(ReplicationCollector(self, self.readiness, raft, runtime))
+
+    async def check_members(self) -> int:
+        """Return the highest feature level that all members support. Raise FailedPrecondition if a member does not
+        support replication: it would drop the records that come from another cluster, and stop."""
+        status, level = self._raft.status(), NEWEST_LEVEL.value
+        for member in (peer.member.node_id for peer in status.peers if peer.member.node_id != status.node_id):
+            try:
+                level = min(level, await query_supported_level(self._members, member, timeout_s=MEMBER_S))
+            except Unimplemented:
+                raise FailedPrecondition(f"{member} runs an older version: upgrade it first") from None
+            except HoldfastError as error:
+                raise FailedPrecondition(
+                    f"cannot query the version of {member} ({error.message}): start or remove that node, and retry"
+                ) from None
+        return level
+
+    def own_namespaces(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> Step:
+        """Return the leader job that creates this cluster's token salt in each namespace. The primary creates only its
+        own when it creates a namespace. barrier: returns the barrier or raises Sealed.
+        """
+
+        async def step() -> float:
+            """Create the missing salts. This continues after a promotion, for the namespaces that arrived last."""
+            standings = self.standings
+            serves = standings.current is not None and not standings.closed and standings.whole
+            if serves and consensus.leads():
+                txn = Transaction(consensus, barrier())
+                for scope in await scopes_after(txn, "", NAMESPACES_MAX):
+                    view = txn.view(tokens.tokens_prefix(scope))
+                    if await view.get("salt") is None:
+                        tokens.create_salt(view, self._runtime.random_bytes)
+                if txn.writes:
+                    await consensus.propose(txn.batch(), timeout_s=COMMIT_S)
+            return PAUSE_S
+
+        return step
+
+    def path_filters(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> PathFilters:
+        """Create and install the paths filters. barrier: returns the barrier or raises Sealed."""
+        filters = PathFilters(self, consensus, barrier)
+        self.amend_filters = filters.amend
+        return filters
+
+    def govern(self, core: Core, watches: Watches) -> None:
+        """Attach the core and the watches, so that the cluster's role restricts them. Call before `start`."""
+        self._core, self._watches = core, watches
+        connect_watches(self, self._raft, watches)
+        forget_after_restores(self._raft, core)
+
+    def mounts(self, seal: SealManager, event: Callable[..., None]) -> Sequence[SystemMount]:
+        """Return the `sys/replication` mount."""
+        paths = ReplicationPaths(
+            self,
+            readiness=self.readiness,
+            raft=self._raft,
+            consensus=self._proposing,
+            seal=seal,
+            api_authority=certificates(Path(self._config.api.tls.ca_file).read_bytes()),
+            event=event,
+            check_members=self.check_members,
+            runtime=self._runtime,
+        )
+        return paths.mounts()
+
+    def is_secondary(self) -> bool:
+        """Return whether another cluster owns the shared data."""
+        return self.standings.secondary
+
+    def unless_secondary(self, step: Step, *, shared: bool = True) -> Step:
+        """Wrap a job so that a secondary skips it. If `shared` is false, the job uses only cluster-local data and also
+        runs on a performance secondary.
+        """
+
+        async def if_ours() -> float:
+            left = self.standings.secondary if shared else self.standings.closed
+            return PAUSE_S if left or not self.standings.whole else await step()
+
+        return if_ours
+
+    def _standing_changed(self) -> None:
+        """Reconfigure the node after a change of the replication state."""
+        standings, proposing = self.standings, self._proposing
+        proposing.check = None if standings.current is None else self.check
+        proposing.check_read = self.check_read if standings.secondary else None
+        self._core.check_retry = None if standings.current is None else self.check_retry
+        if standings.closed:
+            self._core.stop_serving(self.refuse, self.check_whole)
+        elif standings.secondary:
+            self._core.stop_serving(self.check_serving, self.check_whole)
+        else:
+            self._core.stop_serving(None, None)
+        connect_core(self, proposing, self._core)
+        self._watches.disturbed()
