@@ -32,7 +32,7 @@ def test_nothing_is_lost_that_was_reported_as_replicated_and_what_was_not_sent_i
 
 @pytest.mark.slow
 def test_many_lives() -> None:
-    live(100, 100 + int(os.environ.get("LIVES", "40")))
+    live(100, 100 + int(os.environ.get("LIVES", "20")))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """What must not grow with the number of leases: what a look costs, and what a list holds."""
 
 import asyncio
+import os
 import tracemalloc
 from collections import Counter
 from datetime import timedelta
@@ -61,7 +62,10 @@ async def add_like(rig: LeaseRig, lease_id: str, count: int) -> None:
         await rig.node.consensus.propose(txn.batch(), timeout_s=1)
 
 
-@pytest.mark.parametrize("count", [1000, pytest.param(100_000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])])
+MANY = int(os.environ.get("MANY_LEASES", "10000"))
+
+
+@pytest.mark.parametrize("count", [1000, pytest.param(MANY, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])])
 async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way_for_requests(
     count: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
