@@ -95,6 +95,7 @@ def parse(words: list[str]) -> None:
 def test_every_command_in_the_documents_can_be_typed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for variable in ("HOME", "XDG_CONFIG_HOME", "ZDOTDIR"):  # parsing -autocomplete-install writes to these
         monkeypatch.setenv(variable, str(tmp_path))
+    (tmp_path / ".bashrc").touch()
     wrong, tried = [], 0
     for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         for words, whole in command_lines(page):

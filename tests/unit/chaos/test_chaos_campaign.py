@@ -121,7 +121,7 @@ def test_the_page_names_seed_machine_and_commit_and_says_what_did_not_pass() -> 
     assert "- elsewhere: nft is not installed" in page
     scenarios, checks = page.split("## Self-checks")
     assert "| kept " in scenarios
-    assert "| self-check-x | b           | b       | PASS    |" in checks
+    assert "| self-check-x | b | b | PASS |" in " ".join(checks.split())
 
 
 def test_the_machine_and_the_commit_are_reported() -> None:
