@@ -10,8 +10,10 @@ from typing import Any
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease
-from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext
+from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext, RenewalRejected
+from holdfast.core.policy.passwords import generate_password
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage.transaction import Transaction
 
@@ -58,7 +60,7 @@ class LeaseHooks:
         Raises the same errors as `revoke`.
         """
         engine: Any = self._engine(entries[0])
-        contexts = [self._context(entry, now, 0) for entry in entries]
+        contexts = [self._context(txn, entry, now, 0) for entry in entries]
         outcomes = await self._call(engine.revoke_many, contexts, txn, entries[0])
         return {lease_id: None if error is None else _to_failure(error) for lease_id, error in dict(outcomes).items()}
 
@@ -68,14 +70,14 @@ class LeaseHooks:
         if hasattr(self._engine(entry), "deferrable_folder"):  # the engine must see what the request stored
             await deferred_writes.apply(txn, entry.mount, entry.ref)
         if revoke is not None:
-            await self._call(revoke, self._context(entry, now, 0), txn, entry)
+            await self._call(revoke, self._context(txn, entry, now, 0), txn, entry)
 
     async def renew(self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int) -> NewLease | None:
-        """Renew a lease's secret and return the new terms, if any. Raises the same errors as `revoke`."""
+        """Renew a lease's secret and return the new terms, if any. Raises RenewalRejected, and as `revoke` does."""
         renew = getattr(self._engine(entry), "renew", None)
         if renew is None:
             return None
-        terms = await self._call(renew, self._context(entry, now, increment_s), txn, entry)
+        terms = await self._call(renew, self._context(txn, entry, now, increment_s), txn, entry, (RenewalRejected,))
         if terms is not None and not isinstance(terms, NewLease):
             raise EngineFailed("TypeError")
         return terms
@@ -86,7 +88,11 @@ class LeaseHooks:
             raise EngineFailed("NoEngine")
         return engine
 
-    def _context(self, entry: LeaseEntry, now: datetime, increment_s: int) -> LeaseContext:
+    def _context(self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int) -> LeaseContext:
+        async def make_password(name: str, /, *, without: str = "") -> str:
+            scope = (await stored_namespaces(txn)).locate("", entry.id).scope
+            return await generate_password(txn, scope, self._random_bytes, name, without=without)
+
         ttl_s = min(increment_s or entry.first_ttl_s, entry.longest_s(now))
         return LeaseContext(
             lease_id=entry.id,
@@ -97,14 +103,25 @@ class LeaseHooks:
             options=entry.options,
             increment_s=increment_s,
             ends=now + timedelta(seconds=ttl_s),
+            path=entry.id.removeprefix(entry.mount_path).rpartition("/")[0],
+            make_password=make_password,
         )
 
-    async def _call(self, function: Any, context: Any, txn: Transaction, entry: LeaseEntry) -> Any:
+    async def _call(
+        self,
+        function: Any,
+        context: Any,
+        txn: Transaction,
+        entry: LeaseEntry,
+        passed_on: tuple[type[Exception], ...] = (),
+    ) -> Any:
         self._check_side_effects()
         try:
             async with asyncio.timeout(LEASE_CALL_S):
                 return await function(context, txn.view(entry.mount_view))
         except (Sealed, Fatal):
+            raise
+        except passed_on:
             raise
         except Exception as error:  # noqa: BLE001  (whatever it is, it is the engine's failure)
             raise _to_failure(error) from None

@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.contract import MakePassword, StorageView, no_password
 from holdfast.core.request import NewLease
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 LEASE_CALL_S = 30.0
 """The timeout of a lease hook, in seconds."""
@@ -35,6 +35,8 @@ class LeaseContext:
     ends: for a renewal, the new expiration under the lease's current terms.
     now: the evaluating node's clock, in UTC.
     random_bytes: a cryptographically secure source.
+    path: the path of the request that issued the lease, relative to the mount, such as creds/web.
+    make_password: generates a password from one of the namespace's password policies.
     """
 
     lease_id: str = field(repr=False)
@@ -45,6 +47,23 @@ class LeaseContext:
     options: Mapping[str, str] = field(default_factory=dict)
     increment_s: int = 0
     ends: datetime | None = None
+    path: str = field(default="", repr=False)
+    make_password: MakePassword = no_password
+
+
+class RenewalRejected(FailedPrecondition):
+    """Raised by a renewal hook if the lease must not be renewed. The client receives the message."""
+
+
+def limit_renewal(context: LeaseContext, ttl_s: int, max_ttl_s: int) -> NewLease:
+    """Return the terms of a renewal under a role's current default and maximum TTL; 0 keeps the lease's own.
+
+    A lease's maximum TTL can only decrease. Raises RenewalRejected if the lease is already older than `max_ttl_s`.
+    """
+    if max_ttl_s and (context.now - context.issued).total_seconds() >= max_ttl_s:
+        raise RenewalRejected("the lease is older than the maximum TTL that is now configured: request a new secret")
+    wanted_s = 0 if context.increment_s else min(ttl_s, max_ttl_s or ttl_s)
+    return NewLease(ttl_s=wanted_s, max_ttl_s=max_ttl_s, private=dict(context.private))
 
 
 class RevokesLeases(Protocol):
@@ -86,6 +105,6 @@ class RenewsLeases(Protocol):
         """Renew a lease's secret. Return new terms (ttl_s, max_ttl_s, renewable, private), or None to keep the old
         ones.
 
-        Writes to the view commit together with the renewal.
+        Writes to the view commit together with the renewal. Raise RenewalRejected if the lease's role no longer exists.
         """
         ...

@@ -45,6 +45,7 @@ class _IssuedLease:
             options=options,
             increment_s=increment_s,
             ends=LATER,
+            path=self.sample.path,
         )
 
 
