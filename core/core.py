@@ -32,6 +32,7 @@ from holdfast.core.background.worker_pool import (
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.leases.engine import lease_mounts
 from holdfast.core.logins.engine import lockout_mounts
+from holdfast.core.mounts.diagnostics import Diagnostics
 from holdfast.core.mounts.introspection import Introspection
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Router, SystemMount
@@ -162,6 +163,7 @@ class Core:
             *mfa_mounts(),
             *approval_mounts(),
             *documents.mounts(),
+            *Diagnostics(lambda table, scope: router.mounted(table, scope)).mounts(),
             *system,
         ]
         self._router = router = Router(engines, mounts, methods)

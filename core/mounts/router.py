@@ -64,6 +64,7 @@ class MountedEngine:
     path: ends in "/".
     options, description: from the mount table.
     listed: whether the mount is visible to every token.
+    view_prefix: the engine's storage prefix.
     """
 
     path: str = field(repr=False)
@@ -73,6 +74,7 @@ class MountedEngine:
     description: str = field(default="", repr=False)
     options: Mapping[str, str] = field(default_factory=dict, repr=False)
     listed: bool = False
+    view_prefix: str = field(default="", repr=False)
 
 
 class Route(msgspec.Struct, frozen=True):
@@ -246,7 +248,9 @@ class Router:
     def mounted(self, table: MountTable, scope: Scope) -> Sequence[MountedEngine]:
         """Return the mounts of a namespace whose engines this node has, with their declared paths."""
         found = [
-            MountedEngine(mount.path, mount.engine, "system", [spec for _, spec in patterns])
+            MountedEngine(
+                mount.path, mount.engine, "system", [spec for _, spec in patterns], view_prefix=_prefix(mount, scope)
+            )
             for mount, patterns in self._system.values()
             if callable(mount.view_prefix) or scope.is_root
         ]
@@ -254,7 +258,7 @@ class Router:
             if (engine := self._engines.get((stored.kind, stored.type))) is not None:
                 specs = [spec for _, spec in self._patterns(engine, stored.options)]
                 details = stored.description, stored.options, stored.config.listing_visibility == "unauth"
-                found.append(MountedEngine(path, engine, stored.kind.value, specs, *details))
+                found.append(MountedEngine(path, engine, stored.kind.value, specs, *details, stored.records(scope)))
         return found
 
 

@@ -1,0 +1,137 @@
+"""`sys/diagnostics`: collects what the mounts of a namespace and its descendants report about their configuration."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing
+from typing import Any
+
+from holdfast.core.mounts.router import MountedEngine, SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MountConfig, MountTable, mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.diagnostics import Finding
+from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.storage.transaction import Transaction
+
+FINDINGS_MAX = 1000
+"""The maximum number of findings in one response."""
+
+_FIELDS = {"prefix": Text("Report only on paths that begin with this prefix, such as auth/ or team/pki/roles/.")}
+
+
+class Diagnostics:
+    """Serves `sys/diagnostics`. mounted: returns the mounts of a namespace, given its mount table."""
+
+    type = "diagnostics"
+    help = "Stored configuration that is invalid or risky."
+
+    def __init__(self, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]) -> None:
+        self._mounted = mounted
+
+    def mounts(self) -> Sequence[SystemMount]:
+        """Return the system mounts to add to the router."""
+        return [SystemMount("sys/diagnostics/", self, Scope.shared)]
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the path. It requires sudo, because findings name objects that the token may be unable to read."""
+        read = OperationSpec(self._read, "Check the mounts of this namespace and of its descendants.", _FIELDS)
+        return (PathSpec("", {Operation.READ: read}, self.help, sudo=True, tree=True),)
+
+    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
+        assert isinstance(view, Transaction)
+        findings: list[dict[str, Any]] = []
+        namespaces = await stored_namespaces(view)
+        for path in sorted(("", *namespaces.by_path)):
+            scope = namespaces.scope(path)
+            if scope is None or not ctx.scope.contains(scope) or not _selected(ctx, scope, ""):
+                continue
+            if namespaces.locked(path):
+                locked = Finding("", "the namespace is locked, so it was not checked", "unlock it and check again")
+                findings.append(_to_response(_relative(ctx, scope, ""), "namespace", locked))
+            else:  # unchecked: on a busy cluster, some record changes during every long scan
+                findings += await view.unchecked(self._check_namespace(ctx, view, scope, FINDINGS_MAX - len(findings)))
+            if len(findings) > FINDINGS_MAX:
+                break
+        truncated = len(findings) > FINDINGS_MAX
+        findings = sorted(findings[:FINDINGS_MAX], key=lambda finding: finding["path"])
+        warning = f"only {FINDINGS_MAX} findings are shown: correct them, or select others with the prefix parameter"
+        return Response(data={"findings": findings, "truncated": truncated}, warnings=(warning,) if truncated else ())
+
+    async def _check_namespace(
+        self, ctx: HandlerContext, txn: Transaction, scope: Scope, limit: int
+    ) -> list[dict[str, Any]]:
+        """Return the findings of a namespace's mounts. Stop as soon as there are more than `limit`."""
+        try:
+            table = await mount_table(txn, scope)
+        except NotFound:  # a replication filter excludes the namespace from this cluster
+            return []
+        findings: list[dict[str, Any]] = []
+        seen: set[tuple[str, str]] = set()  # a system mount may have two paths
+        for mount in self._mounted(table, scope):
+            identity = mount.engine.type, mount.view_prefix
+            if not hasattr(mount.engine, "diagnose") or identity in seen or not _selected(ctx, scope, mount.path):
+                continue
+            seen.add(identity)
+            base = _relative(ctx, scope, mount.path)
+            config = table.mounts[mount.path].config if mount.path in table.mounts else MountConfig()
+            async with aclosing(_check_mount(ctx, txn, scope, mount, config)) as reported:
+                async for finding in reported:
+                    if not finding.path or (base + finding.path).startswith(ctx.data["prefix"]):
+                        findings.append(_to_response(base, mount.engine.type, finding))
+                    if len(findings) > limit:
+                        return findings
+            await asyncio.sleep(0)
+        return findings
+
+
+async def _check_mount(
+    ctx: HandlerContext, txn: Transaction, scope: Scope, mount: MountedEngine, config: MountConfig
+) -> AsyncGenerator[Finding, None]:
+    """Yield a mount's findings. A defect in its check becomes a finding, so that it does not hide the other mounts."""
+    context = HandlerContext(
+        operation=Operation.READ,
+        path="",
+        fields={},
+        data={},
+        now=ctx.now,
+        random_bytes=ctx.random_bytes,
+        options=mount.options,
+        scope=scope,
+        compute=ctx.compute,
+        longest_ttl_s=ctx.longest_ttl_s,
+        mount_ttl_s=config.default_lease_ttl_s,
+        mount_max_ttl_s=config.max_lease_ttl_s,
+    )
+    engine: Any = mount.engine
+    try:
+        async for finding in engine.diagnose(context, txn.view(mount.view_prefix)):
+            yield finding
+    except HoldfastError:
+        raise
+    except Exception as error:  # noqa: BLE001  (a plug-in may raise anything, and its message may contain secrets)
+        problem = f"the mount was not fully checked, because its check raised {type(error).__name__}"
+        yield Finding("", problem, "report this as a bug in the plug-in", invalid=True)
+
+
+def _relative(ctx: HandlerContext, scope: Scope, path: str) -> str:
+    """Return a path of a descendant namespace as it is addressed from the request's namespace."""
+    return scope.path.removeprefix(ctx.scope.path) + path
+
+
+def _selected(ctx: HandlerContext, scope: Scope, folder: str) -> bool:
+    """Return whether a path below a folder can begin with the requested prefix."""
+    path, prefix = _relative(ctx, scope, folder), str(ctx.data["prefix"])
+    return path.startswith(prefix) or prefix.startswith(path)
+
+
+def _to_response(base: str, type_: str, finding: Finding) -> dict[str, Any]:
+    return {
+        "path": base + finding.path,
+        "type": type_,
+        "result": "fail" if finding.invalid else "warn",
+        "problem": finding.problem,
+        "remedy": finding.remedy,
+    }
