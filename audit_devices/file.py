@@ -86,14 +86,14 @@ class _Settings:
     """The parsed options. Sizes are in bytes and ages in seconds, with 0 for no limit."""
 
     def __init__(self, options: Mapping[str, str], node_id: str) -> None:
-        given = parse(options, _OPTIONS)
-        path = given["file_path"]
+        value = parse(options, _OPTIONS)
+        path = value["file_path"]
         self.to_stdout = path == _STDOUT
         if not path.startswith("/") and not self.to_stdout:
             raise InvalidArgument('file_path must be an absolute path, or "stdout"', field="file_path")
         self.path = Path(path.replace("{node_id}", node_id))
         try:
-            self.mode = int(given["mode"] or "0600", 8)
+            self.mode = int(value["mode"] or "0600", 8)
         except ValueError:
             self.mode = -1
         if not 0 <= self.mode <= 0o666 or self.mode & 0o111 or not self.mode & stat.S_IWUSR:
@@ -101,10 +101,10 @@ class _Settings:
                 'mode must be octal permissions with write access for the owner and no execute bits, such as "0600"',
                 field="mode",
             )
-        self.rotate_bytes = _size(given["rotate_bytes"] or "0")
-        self.rotate_s: int = given["rotate_duration"]
-        self.files_max: int = given["rotate_max_files"]
-        self.sync: bool = given["sync"]
+        self.rotate_bytes = _size(value["rotate_bytes"] or "0")
+        self.rotate_s: int = value["rotate_duration"]
+        self.files_max: int = value["rotate_max_files"]
+        self.sync: bool = value["sync"]
         if self.to_stdout and (self.sync or self.rotate_bytes or self.rotate_s):
             raise InvalidArgument(
                 "sync and the rotate options cannot be used with file_path=stdout: omit them", field="options"
@@ -205,7 +205,7 @@ class _FileSink:
                     batch.append(self._entries.get_nowait())
             ended = None in batch
             waiting = [(one, one.entries) for one in batch if one is not None]
-            entries = [entry for _, given in waiting for entry in given]
+            entries = [entry for _, value in waiting for entry in value]
             if not entries:
                 continue
             error: Exception | None = None
@@ -318,14 +318,14 @@ class _FileSink:
             if size < status.st_size:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
             if go_on:
-                self._go_on_after(descriptor, size)
+                self._resume_after(descriptor, size)
         except BaseException:
             os.close(descriptor)
             raise
         self._descriptor, self._size, self._began_s = descriptor, size, status.st_mtime if size else time.time()  # noqa: TID251
         self._written_back = size
 
-    def _go_on_after(self, descriptor: int, size: int) -> None:
+    def _resume_after(self, descriptor: int, size: int) -> None:
         if size:
             self._chain.resume(_last_line(descriptor, size))
         elif rotated := self._rotated():
@@ -347,7 +347,7 @@ class _StdoutSink(_FileSink):
 
     def _cut_off(self) -> None:
         """Terminate the partial line, which cannot be removed, and start a new hash chain."""
-        self._chain.begin_anew()
+        self._chain.start_new_chain()
         with contextlib.suppress(OSError):
             os.write(self._descriptor, b"\n")
 

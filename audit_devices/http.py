@@ -63,16 +63,16 @@ class _Settings:
     """The parsed options."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
-        given = parse(options, _OPTIONS)
-        self.uri = given["uri"]
+        value = parse(options, _OPTIONS)
+        self.uri = value["uri"]
         self.tls, self.target = _parts(self.uri)
-        self.ca_file = _file(given, "ca_file")
+        self.ca_file = _file(value, "ca_file")
         if self.ca_file and not self.tls:
             raise InvalidArgument('ca_file requires an "https://" uri', field="ca_file")
-        self.authorization_file = _file(given, "authorization_file")
+        self.authorization_file = _file(value, "authorization_file")
         if self.authorization_file and not self.tls:
             raise InvalidArgument('authorization_file requires an "https://" uri', field="authorization_file")
-        self.timeout_s = write_timeout_s(given["write_timeout"])
+        self.timeout_s = write_timeout_s(value["write_timeout"])
 
 
 def _parts(uri: str) -> tuple[bool, str]:
@@ -93,8 +93,8 @@ def _parts(uri: str) -> tuple[bool, str]:
     return parts.scheme == "https", target
 
 
-def _file(given: Mapping[str, str], name: str) -> str:
-    path = given[name]
+def _file(value: Mapping[str, str], name: str) -> str:
+    path = value[name]
     if path and not path.startswith("/"):
         raise InvalidArgument(f"{name} must be an absolute path", field=name)
     return path
@@ -128,7 +128,7 @@ class _Posts:
     async def send(self, lines: Sequence[bytes]) -> None:
         body = b"".join(line + b"\n" for line in lines)
         status = await self._post(body)
-        if status in _UNAUTHORIZED and await self._authorized_anew():
+        if status in _UNAUTHORIZED and await self._reload_authorization():
             status = await self._post(body)
         if 200 <= status < 300:
             return
@@ -144,7 +144,7 @@ class _Posts:
         )
         return (await asyncio.get_running_loop().run_in_executor(self._thread, post)).status
 
-    async def _authorized_anew(self) -> bool:
+    async def _reload_authorization(self) -> bool:
         """Reread authorization_file after a rejection. Returns whether the value changed."""
         file, before = self._settings.authorization_file, self._headers.get("Authorization")
         if file:

@@ -40,9 +40,9 @@ class SocketDevice:
 
 
 def _sender(options: Mapping[str, str], chain: Chain) -> Sender:
-    given = parse(options, _OPTIONS)
-    kind, address = given["socket_type"] or "tcp", given["address"]
-    timeout_s = write_timeout_s(given["write_timeout"])
+    value = parse(options, _OPTIONS)
+    kind, address = value["socket_type"] or "tcp", value["address"]
+    timeout_s = write_timeout_s(value["write_timeout"])
     if kind == "unix":
         if not address.startswith("/"):
             raise InvalidArgument("address must be an absolute path for a unix socket", field="address")

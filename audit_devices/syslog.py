@@ -72,8 +72,8 @@ class _Settings:
     """The parsed options."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
-        given = parse(options, _OPTIONS)
-        address: str = given["address"] or LOCAL_SOCKET
+        value = parse(options, _OPTIONS)
+        address: str = value["address"] or LOCAL_SOCKET
         self.kind, mark, rest = address.partition("://")
         self.path, self.host, self.port = "", "", 0
         if self.kind == "unix" and rest.startswith("/"):
@@ -82,19 +82,19 @@ class _Settings:
             self.host, self.port = host_and_port(rest, "address")
         else:
             raise InvalidArgument('address must begin with "unix:///", "udp://", "tcp://" or "tls://"', field="address")
-        facility: str = (given["facility"] or "AUTH").upper()
+        facility: str = (value["facility"] or "AUTH").upper()
         if facility not in _FACILITIES:
             raise InvalidArgument(f"facility must be one of {', '.join(_FACILITIES)}", field="facility")
         self.priority = _FACILITIES.index(facility) * 8 + _INFORMATIONAL
-        self.tag: str = given["tag"] or "holdfast"
+        self.tag: str = value["tag"] or "holdfast"
         if not _TAG.fullmatch(self.tag):
             raise InvalidArgument(
                 'tag must be 1 to 32 printable ASCII characters without " ", ":" and "["', field="tag"
             )
-        self.ca_file: str = given["ca_file"]
+        self.ca_file: str = value["ca_file"]
         if self.ca_file and (self.kind != "tls" or not self.ca_file.startswith("/")):
             raise InvalidArgument('ca_file must be an absolute path, and requires a "tls://" address', field="ca_file")
-        self.timeout_s = write_timeout_s(given["write_timeout"])
+        self.timeout_s = write_timeout_s(value["write_timeout"])
 
     def sender(self, chain: Chain, node_id: str) -> Sender:
         """Create the device's sender. Raises FailedPrecondition if ca_file cannot be loaded."""

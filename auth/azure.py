@@ -164,13 +164,13 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     return msgspec.structs.replace(login, groups=groups)
 
 
-def _resource(said: Mapping[str, Any]) -> Mapping[str, str]:
+def _resource(claims: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the resource that a token identifies.
 
     A system-assigned identity has its machine in xms_mirid. A user-assigned identity has itself there, and the machine
     in xms_az_rid.
     """
-    match = _RESOURCE.fullmatch(str(said.get("xms_az_rid") or said.get("xms_mirid") or ""))
+    match = _RESOURCE.fullmatch(str(claims.get("xms_az_rid") or claims.get("xms_mirid") or ""))
     if match is None:
         return {}
     subscription, group, kind, name = (part.lower() for part in match.groups())
@@ -190,11 +190,11 @@ async def _located(ctx: HandlerContext, view: StorageView, config: Config, metad
         )
     asking = await view.parsed("config", key_source.ProviderThrottles)
     token = await asking.provider(ctx, access_token, config)
-    place = (
+    url = (
         f"{config.resource_manager_url.rstrip('/')}/subscriptions/{quote(metadata['subscription_id'])}/resourceGroups/"
         f"{quote(metadata['resource_group_name'])}/providers/{kind}/{quote(metadata['resource_name'])}"
     )
-    return str(await ctx.compute(location, place, token))
+    return str(await ctx.compute(location, url, token))
 
 
 def access_token(config: Config) -> str:
@@ -214,17 +214,17 @@ def access_token(config: Config) -> str:
     return token
 
 
-def location(place: str, token: str) -> str:
+def location(url: str, token: str) -> str:
     """Return a resource's location, or "" if the resource does not exist. Blocks. Raises Unavailable."""
     headers = (("Authorization", f"Bearer {token}"),)
     return _plain(
-        str(fetch_json("Azure", f"{place}?api-version={_API_VERSION}", "", "", headers, (404,)).get("location", ""))
+        str(fetch_json("Azure", f"{url}?api-version={_API_VERSION}", "", "", headers, (404,)).get("location", ""))
     )
 
 
-def _plain(place: str) -> str:
+def _plain(url: str) -> str:
     """Normalize a location as Azure's API does: West Europe becomes westeurope."""
-    return place.replace(" ", "").lower()
+    return url.replace(" ", "").lower()
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:

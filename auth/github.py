@@ -197,9 +197,9 @@ def _get(url: str, token: str) -> Any:
     headers = [("Accept", "application/vnd.github+json"), ("User-Agent", "holdfast")]
     if token:
         headers.append(("Authorization", f"Bearer {token}"))
-    answer = fetch(_WHO, url, "", b"", headers, (401, 403, 404))
+    response = fetch(_WHO, url, "", b"", headers, (401, 403, 404))
     try:
-        return None if answer is None else json.loads(answer)
+        return None if response is None else json.loads(response)
     except (ValueError, RecursionError):
         raise Unavailable(f"{_WHO} returned a response that is not JSON") from None
 
@@ -226,8 +226,8 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 
 
 def _config_response(config: Config) -> dict[str, Any]:
-    shown = {"organization": config.organization, "organization_id": config.organization_id}
-    return {**shown, "base_url": f"{config.base_url}/", **config.params.shown()}
+    presented = {"organization": config.organization, "organization_id": config.organization_id}
+    return {**presented, "base_url": f"{config.base_url}/", **config.params.to_response()}
 
 
 _SETTINGS = Settings(

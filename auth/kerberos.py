@@ -185,8 +185,8 @@ async def _look_up_user(ctx: HandlerContext, view: StorageView, name: str) -> Pe
 async def _login_of(view: StorageView, config: Config, name: str, groups: tuple[str, ...]) -> Login:
     policies = {*config.params.token_policies, *await policies_of(view, groups)}
     login = config.params.login(name, display_name=name, metadata={"user": name, "realm": config.realm})
-    shown = groups if config.add_group_aliases else None
-    return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=shown)
+    presented = groups if config.add_group_aliases else None
+    return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=presented)
 
 
 class TicketVerification(msgspec.Struct, frozen=True):
@@ -265,7 +265,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 
 def _config_response(config: Config) -> dict[str, Any]:
     names = ("service_account", "add_group_aliases", "remove_instance_name")
-    return {**{name: getattr(config, name) for name in names}, **config.params.shown()}
+    return {**{name: getattr(config, name) for name in names}, **config.params.to_response()}
 
 
 async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:  # noqa: ARG001

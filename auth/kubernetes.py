@@ -170,9 +170,9 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
     if audience:
         spec["audiences"] = [audience]
     body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
-    shown = (("Authorization", f"Bearer {reviewer}"),)
+    presented = (("Authorization", f"Bearer {reviewer}"),)
     refusals = (401,) if reviewer == token else ()  # an invalid token cannot review itself
-    status = fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, shown, refusals).get("status")
+    status = fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, presented, refusals).get("status")
     if not isinstance(status, dict) or status.get("authenticated") is not True:
         return None
     if audience and audience not in (status.get("audiences") or ()):  # a server without audience support returns none

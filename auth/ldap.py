@@ -151,7 +151,7 @@ async def _login_of(
 
 
 def _config_response(config: Config) -> dict[str, Any]:
-    return {**directory_response(config.directory), **config.params.shown()}
+    return {**directory_response(config.directory), **config.params.to_response()}
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001

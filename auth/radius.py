@@ -211,7 +211,7 @@ def _stays(config: Config) -> dict[str, Any]:
 
 
 def _config_response(config: Config) -> dict[str, Any]:
-    return {**_stays(config), "unregistered_user_policies": list(config.unregistered), **config.params.shown()}
+    return {**_stays(config), "unregistered_user_policies": list(config.unregistered), **config.params.to_response()}
 
 
 _SETTINGS = Settings(

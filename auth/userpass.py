@@ -133,7 +133,12 @@ def _login_of(user: _User, name: str) -> Login:
 
 
 class _Users(Records[_User]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: _User | None) -> RecordWithWarnings[_User]:  # noqa: ARG002
+    async def build_record(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,  # noqa: ARG002
+        before: _User | None,
+    ) -> RecordWithWarnings[_User]:
         stored = passwords.UNKNOWN if before is None else before.password
         if ctx.data["password"]:
             stored = await _hashed(ctx)
@@ -141,8 +146,8 @@ class _Users(Records[_User]):
         warnings = _advice(ctx.data["password"]) if stored != passwords.UNKNOWN else (_NO_PASSWORD,)
         return _User(password=stored, params=params), warnings
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: _User) -> dict[str, Any]:  # noqa: ARG002
-        return record.params.shown()
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: _User) -> dict[str, Any]:  # noqa: ARG002
+        return record.params.to_response()
 
     async def load(self, view: StorageView, name: str) -> _User | None:
         user = await super().load(view, name)

@@ -21,12 +21,12 @@ _IDLE_S = 5.0
 Say = Callable[[str], None]
 
 
-def fill(server: Server, secrets: range, at_once: int = 16) -> None:
-    """Write secrets with `at_once` concurrent requests. Retry failed chunks at a lower concurrency."""
-    part = max(_FILL_PART, at_once * 16)
+def fill(server: Server, secrets: range, concurrency: int = 16) -> None:
+    """Write secrets with `concurrency` concurrent requests. Retry failed chunks at a lower concurrency."""
+    part = max(_FILL_PART, concurrency * 16)
     for first in range(0, len(secrets), part):
         attempts = 1
-        while (done := _put(server, secrets[first : first + part], max(1, at_once // attempts))).failed:
+        while (done := _put(server, secrets[first : first + part], max(1, concurrency // attempts))).failed:
             if attempts == _FILL_ATTEMPTS:
                 raise ServerError(f"cannot load the sample secrets into {server.name}: {done.failures}")
             attempts += 1
@@ -41,10 +41,10 @@ def fill_in_bulk(server: Server, secrets: range, in_a_request: int) -> None:
         fill(server, secrets)
 
 
-def _put(server: Server, numbers: range, at_once: int) -> LoadResult:
+def _put(server: Server, numbers: range, concurrency: int) -> LoadResult:
     calls = (dataclasses.replace(server.calls.put(number), patient=True) for number in numbers)
-    with connected(server, _FILL_CONNECTIONS, at_once) as connections:
-        return run_closed_loop(connections, calls, at_once)
+    with connected(server, _FILL_CONNECTIONS, concurrency) as connections:
+        return run_closed_loop(connections, calls, concurrency)
 
 
 def idle(server: Server) -> ServerSummary:

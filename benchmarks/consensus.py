@@ -45,7 +45,7 @@ SNAPSHOT_S = 300.0
 class Plan:
     """The benchmark's parameters.
 
-    at_once: the number of writers or readers in the concurrent runs.
+    concurrency: the number of writers or readers in the concurrent runs.
     foreground: the number of writers during a snapshot transfer.
     state_mib: the size of the transferred state.
     snapshots: the number of snapshot transfers.
@@ -53,7 +53,7 @@ class Plan:
 
     operations: int
     seconds: float
-    at_once: int
+    concurrency: int
     value_bytes: int
     kills: int
     foreground: int
@@ -156,17 +156,19 @@ def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Seque
 def steady(group: Group, plan: Plan) -> list[Figures]:
     """Measure sequential and concurrent writes, and reads on the leader and on a follower."""
     leader = group.settled()
-    leader.ask("write", at_once=10, operations=1000, value_bytes=plan.value_bytes)  # warm-up
-    many = f"{plan.at_once} at once"
+    leader.ask("write", concurrency=10, operations=1000, value_bytes=plan.value_bytes)  # warm-up
+    many = f"{plan.concurrency} at once"
     runs = [
-        _run("write, one at a time", leader, "write", plan, at_once=1, operations=plan.operations),
-        _run(f"write, {many}", leader, "write", plan, at_once=plan.at_once, seconds=plan.seconds),
-        _run(f"read index, {many}", leader, "read", plan, at_once=plan.at_once, seconds=plan.seconds),
-        _run("read index, one at a time", leader, "read", plan, at_once=1, operations=plan.operations),
+        _run("write, one at a time", leader, "write", plan, concurrency=1, operations=plan.operations),
+        _run(f"write, {many}", leader, "write", plan, concurrency=plan.concurrency, seconds=plan.seconds),
+        _run(f"read index, {many}", leader, "read", plan, concurrency=plan.concurrency, seconds=plan.seconds),
+        _run("read index, one at a time", leader, "read", plan, concurrency=1, operations=plan.operations),
     ]
     follower = group.others(group.settled())[0]
     runs.append(
-        _run(f"read index, {many}, follower", follower, "read", plan, at_once=plan.at_once, seconds=plan.seconds)
+        _run(
+            f"read index, {many}, follower", follower, "read", plan, concurrency=plan.concurrency, seconds=plan.seconds
+        )
     )
     return runs
 
@@ -184,7 +186,9 @@ def cpu(group: Group, plan: Plan) -> tuple[float, float]:
     before_s = spent_s()
     time.sleep(IDLE_S)
     idle_s = spent_s() - before_s
-    run = leader.ask("write", at_once=plan.at_once, seconds=plan.seconds, value_bytes=plan.value_bytes, front_s=FRONT_S)
+    run = leader.ask(
+        "write", concurrency=plan.concurrency, seconds=plan.seconds, value_bytes=plan.value_bytes, front_s=FRONT_S
+    )
     busy_s, writes = spent_s() - before_s - idle_s, len(run["samples"])
     write_s = busy_s / writes - FRONT_S if writes else float("nan")
     return 100 * idle_s / IDLE_S / len(group.workers), 1e6 * write_s
@@ -195,14 +199,14 @@ def failover(group: Group, plan: Plan) -> list[float]:
     durations_s = []
     for _ in range(plan.kills):
         leader = group.settled()
-        leader.send("write", at_once=plan.foreground, seconds=60, value_bytes=plan.value_bytes)
+        leader.send("write", concurrency=plan.foreground, seconds=60, value_bytes=plan.value_bytes)
         time.sleep(0.3)
         killed_at_s = time.monotonic()
         leader.kill()
         survivors = group.others(leader)
         for worker in survivors:
             worker.send("probe", seconds=PROBE_S, gone=leader.node_id)
-        answers = [answer for worker in survivors if (answer := _probed(worker)) is not None]
+        answers = [response for worker in survivors if (response := _probed(worker)) is not None]
         if not answers:
             raise WorkerLost(f"no node accepted a write within {PROBE_S:.0f} s after the leader was killed")
         durations_s.append(min(answers) - killed_at_s)
@@ -211,8 +215,8 @@ def failover(group: Group, plan: Plan) -> list[float]:
 
 
 def _probed(worker: Worker) -> float | None:
-    answer: float | None = worker.receive(PROBE_S)["acknowledged_at_s"]
-    return answer
+    response: float | None = worker.receive(PROBE_S)["acknowledged_at_s"]
+    return response
 
 
 def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
@@ -222,14 +226,14 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
     """
     leader = group.settled()
     fills = max(1, plan.state_mib * MIB // FILL_VALUE_BYTES)
-    leader.ask("write", operations=fills, at_once=FILL_AT_ONCE, value_bytes=FILL_VALUE_BYTES, keys=fills)
-    foreground = {"at_once": plan.foreground, "value_bytes": plan.value_bytes}
+    leader.ask("write", operations=fills, concurrency=FILL_AT_ONCE, value_bytes=FILL_VALUE_BYTES, keys=fills)
+    foreground = {"concurrency": plan.foreground, "value_bytes": plan.value_bytes}
     without, during, took = _Run(), _Run(), []
     for _ in range(plan.snapshots):
         without.add(leader.ask("write", seconds=plan.seconds, **foreground))
         away = group.others(leader)[0]
         away.kill()
-        leader.ask("write", at_once=1, seconds=AWAY_S)
+        leader.ask("write", concurrency=1, seconds=AWAY_S)
         leader.ask("write", operations=2000, **foreground)  # the log is trimmed to its tail
         away.start()
         took.append(_while_sent(leader, away, foreground, during))
@@ -258,10 +262,10 @@ class _Run:
         self._failures = 0
         self._wall_s = 0.0
 
-    def add(self, answer: dict[str, Any]) -> None:
-        self._samples += [(ended, latency) for ended, latency in answer["samples"]]
-        self._failures += answer["failures"]
-        self._wall_s += answer["wall_s"]
+    def add(self, response: dict[str, Any]) -> None:
+        self._samples += [(ended, latency) for ended, latency in response["samples"]]
+        self._failures += response["failures"]
+        self._wall_s += response["wall_s"]
 
     def cut(self, at_s: float) -> None:
         """Discard the samples that finished after `at_s`."""

@@ -79,8 +79,8 @@ class Worker:
         if not line:
             tail = self.node.log_tail(5)
             raise WorkerLost(f"{self.node_id} did not respond; the end of {self.node.log_file}:\n{tail}")
-        answer: dict[str, Any] = json.loads(line)
-        return answer
+        response: dict[str, Any] = json.loads(line)
+        return response
 
     def kill(self) -> None:
         """Send SIGKILL and wait for the process to exit."""

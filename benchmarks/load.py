@@ -57,7 +57,7 @@ class _Run:
     def __init__(self, connections: Sequence[Connection], calls: Iterator[Call]) -> None:
         self._calls = calls
         self._connections = {connection.fileno(): connection for connection in connections}
-        self._under_way: dict[int, dict[int, tuple[int, Call]]] = {number: {} for number in self._connections}
+        self._in_flight: dict[int, dict[int, tuple[int, Call]]] = {number: {} for number in self._connections}
         self._unsent: set[int] = set()
         self._latencies: list[int] = []
         self._secrets = 0
@@ -73,11 +73,11 @@ class _Run:
 
     @property
     def in_flight(self) -> int:
-        return sum(map(len, self._under_way.values())) + len(self._later)
+        return sum(map(len, self._in_flight.values())) + len(self._later)
 
     def room(self, number: int) -> int:
         """Return how many more concurrent requests a connection accepts."""
-        return self._connections[number].at_once_max - len(self._under_way[number])
+        return self._connections[number].concurrency_max - len(self._in_flight[number])
 
     def send(self, number: int, due_ns: int) -> bool:
         """Queue the next request on a connection. Return False if no requests are left."""
@@ -115,17 +115,17 @@ class _Run:
         except ConnectionLost as lost:
             self._lose(number, lost)
             return 0
-        now, pending, finished = time.perf_counter_ns(), self._under_way[number], 0
-        for stream, answer in answers:
+        now, pending, finished = time.perf_counter_ns(), self._in_flight[number], 0
+        for stream, response in answers:
             due_ns, call = pending.pop(stream)
-            if answer.again and call.patient and now - due_ns < _RETRY_TIMEOUT_NS:
+            if response.again and call.patient and now - due_ns < _RETRY_TIMEOUT_NS:
                 self._later.append((time.perf_counter() + _RETRY_DELAY_S * (1 + number % 8), number, due_ns, call))
                 continue
-            if failure := answer.failure or call.wrong(answer.body):
+            if failure := response.failure or call.wrong(response.body):
                 self._failures[failure] += 1
             else:
                 self._secrets += call.secrets
-                if call.then is not None and (following := call.then(answer.body)) is not None:
+                if call.then is not None and (following := call.then(response.body)) is not None:
                     self._send(number, due_ns, following)
                     continue
                 self._latencies.append(now - due_ns)
@@ -153,7 +153,7 @@ class _Run:
         )
 
     def _send(self, number: int, due_ns: int, call: Call) -> None:
-        self._under_way[number][self._connections[number].send(call)] = due_ns, call
+        self._in_flight[number][self._connections[number].send(call)] = due_ns, call
 
     def _again(self) -> float:
         """Send the retries that are due, and return the seconds until the next retry."""
@@ -170,7 +170,7 @@ class _Run:
         return min((at for at, *_ in self._later), default=math.inf) - now
 
     def _lose(self, number: int, lost: ConnectionLost) -> None:
-        self._failures[f"connection lost: {lost}"] += max(1, len(self._under_way.pop(number)))
+        self._failures[f"connection lost: {lost}"] += max(1, len(self._in_flight.pop(number)))
         self._unsent.discard(number)
         del self._connections[number]
 

@@ -98,7 +98,7 @@ def _until(condition: Callable[[], object], what: str) -> float:
     return time.perf_counter() - began
 
 
-def _measure_writes(server: StartedHoldfast, numbers: range, at_once: int) -> tuple[float, float]:
+def _measure_writes(server: StartedHoldfast, numbers: range, concurrency: int) -> tuple[float, float]:
     """Load secrets, and return the writes per second and the nodes' CPU µs per write.
 
     Reports the best of several chunks, because background load can only worsen the result.
@@ -107,7 +107,7 @@ def _measure_writes(server: StartedHoldfast, numbers: range, at_once: int) -> tu
     size = -(-len(numbers) // _PARTS)
     for part in (numbers[start : start + size] for start in range(0, len(numbers), size)):
         began, cpu = time.perf_counter(), cpu_s(server.pids())
-        fill(server, part, at_once)
+        fill(server, part, concurrency)
         samples.append((len(part) / (time.perf_counter() - began), (cpu_s(server.pids()) - cpu) / len(part) * 1e6))
     return max(rate for rate, _ in samples), min(cost for _, cost in samples)
 
@@ -142,7 +142,7 @@ def _caught_up(primary: Site, secondary: Site) -> bool:
     "--at-once", default=32, show_default=True, help="The number of concurrent writes while secrets are loaded."
 )
 @click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
-def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_file: Path | None) -> None:
+def replication(secrets: int, nodes: int, failovers: int, concurrency: int, json_file: Path | None) -> None:
     """Measure disaster recovery replication and failover between two clusters.
 
     \b
@@ -155,7 +155,7 @@ def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_fil
         machine = describe(folder).text()
         try:
             figures = {}
-            for what, number in _measure(folder, stack, secrets, nodes, failovers, at_once):
+            for what, number in _measure(folder, stack, secrets, nodes, failovers, concurrency):
                 figures[what] = number
                 click.echo(f"{what}: {number:,.2f}", err=True)
         except ServerError as error:
@@ -168,7 +168,7 @@ def replication(secrets: int, nodes: int, failovers: int, at_once: int, json_fil
 
 
 def _measure(
-    folder: Path, stack: contextlib.ExitStack, secrets: int, nodes: int, failovers: int, at_once: int
+    folder: Path, stack: contextlib.ExitStack, secrets: int, nodes: int, failovers: int, concurrency: int
 ) -> Iterator[tuple[str, float]]:
     server = stack.enter_context(contextlib.closing(StartedHoldfast(folder / "first", nodes)))
     first = Site(server.cluster, tuple(server.shares))
@@ -179,8 +179,8 @@ def _measure(
     second.shares = tuple(keys.shares)
     second.start()
     part = max(1000, secrets // 10)
-    _measure_writes(server, range(secrets - part), at_once)
-    alone_rate, alone_cpu = _measure_writes(server, range(secrets - part, secrets), at_once)
+    _measure_writes(server, range(secrets - part), concurrency)
+    alone_rate, alone_cpu = _measure_writes(server, range(secrets - part, secrets), concurrency)
     yield "writes a second without a secondary", alone_rate
     yield "CPU µs for each write without, all nodes of the primary", alone_cpu
 
@@ -205,7 +205,7 @@ def _measure(
     writer.end()
 
     _until(lambda: _caught_up(first, second), "the secondary to catch up")
-    rate, cpu = _measure_writes(server, range(secrets, secrets + part), at_once)
+    rate, cpu = _measure_writes(server, range(secrets, secrets + part), concurrency)
     behind = max(0, first.read().get("last_index", 0) - second.read().get("last_index", 0))
     yield "writes a second with a secondary", rate
     yield "CPU µs for each write with one, all nodes of the primary", cpu

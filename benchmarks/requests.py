@@ -159,8 +159,8 @@ async def run(cluster: LocalCluster, token: str, operations: int, seconds: float
             rows.append(await one_at_a_time(f"put, one at a time, {role}", put(client), operations))
             rows.append(await one_at_a_time(f"get, one at a time, {role}", get(client), operations))
         for role, client in (("leader", on_leader), ("follower", on_follower)):
-            rows.append(await many_at_once(f"put, {clients} at once, {role}", put(client), clients, seconds))
-            rows.append(await many_at_once(f"get, {clients} at once, {role}", get(client), clients, seconds))
+            rows.append(await run_concurrently(f"put, {clients} at once, {role}", put(client), clients, seconds))
+            rows.append(await run_concurrently(f"get, {clients} at once, {role}", get(client), clients, seconds))
     return rows
 
 
@@ -192,7 +192,7 @@ async def one_at_a_time(name: str, work: Work, operations: int) -> Figures:
     return figures(name, latencies, failures, time.perf_counter() - began)
 
 
-async def many_at_once(name: str, work: Work, clients: int, seconds: float) -> Figures:
+async def run_concurrently(name: str, work: Work, clients: int, seconds: float) -> Figures:
     """Run `clients` concurrent workers for `seconds` seconds, each with one operation in flight."""
     latencies: list[float] = []
     failures = 0

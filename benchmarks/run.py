@@ -158,7 +158,7 @@ def run(
                 for number, spec in enumerate(specs)
             ]
             for server in servers:
-                _say(f"{server.name}: writing the secrets that are read")
+                _print_line(f"{server.name}: writing the secrets that are read")
                 fill(server, range(max(workload.secrets for workload in chosen)))
             served = [idle(server) for server in servers]
             series = [result for workload in chosen for result in _run_workload(servers, workload, settings)]
@@ -179,11 +179,11 @@ def run(
 def _run_workload(servers: Sequence[Server], workload: Workload, plan: Plan) -> Sequence[Series]:
     """Run one workload. Return no series if a server fails, so that earlier results are not lost."""
     try:
-        return compare(servers, workload, plan, _say)
+        return compare(servers, workload, plan, _print_line)
     except (ServerError, ConnectionLost) as error:
-        _say(f"{workload.name}: not measured: {error}")
+        _print_line(f"{workload.name}: not measured: {error}")
         return []
 
 
-def _say(line: str) -> None:
+def _print_line(line: str) -> None:
     click.echo(line, err=True)

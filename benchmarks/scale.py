@@ -125,7 +125,7 @@ def scale(
             for number in sorted({FIRST, secrets}):
                 clusters[number] = started.enter_context(closing(StartedHoldfast(Path(folder) / str(number), nodes)))
                 clusters[number].name = f"{number:,} secrets"
-            steps = _measure_clusters(clusters, (loading, batch), plan, _say)
+            steps = _measure_clusters(clusters, (loading, batch), plan, _print_line)
         except (ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
@@ -172,14 +172,14 @@ def _measure_clusters(
 
 def _load(cluster: StartedHoldfast, secrets: int, loading: tuple[int, int], say: Say) -> tuple[float, float]:
     """Load the secrets, and return the elapsed seconds and the nodes' CPU seconds."""
-    pids, (at_once, batch) = cluster.pids(), loading
+    pids, (concurrency, batch) = cluster.pids(), loading
     began, cpu_began = time.perf_counter(), cpu_s(pids)
     for first in range(0, secrets, _PROGRESS):
         part = range(first, min(first + _PROGRESS, secrets))
         if batch > 1:
             fill_in_bulk(cluster, part, batch)
         else:
-            fill(cluster, part, at_once)
+            fill(cluster, part, concurrency)
         took = time.perf_counter() - began
         left_s = (secrets - part.stop) * took / part.stop
         say(f"{part.stop:,} secrets are written, {part.stop / took:,.0f} a second; {left_s / 60:.0f} minutes left")
@@ -214,9 +214,9 @@ def _workloads(servers: Mapping[int, Server]) -> Sequence[Workload]:
         stream("first get", "", first_gets, once=True),
         stream("get", "", lambda calls, _: [calls.get(number) for number in samples[id(calls)][:_AGAIN]]),
         stream("put", "", lambda calls, _: [calls.put(number) for number in samples[id(calls)][:_AGAIN]]),
-        stream("list", "", lists, at_once_max=2),
+        stream("list", "", lists, concurrency_max=2),
     )
 
 
-def _say(line: str) -> None:
+def _print_line(line: str) -> None:
     click.echo(line, err=True)

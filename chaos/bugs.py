@@ -153,7 +153,7 @@ BUGS: dict[str, KnownBug] = {
         ("revoked-stays-revoked",),
         "reads with tokens before and after they are revoked, on the same node",
         (
-            Patch("core/tokens/store.py", "async def recognised(", "_SEEN = {}\n\n\nasync def recognised("),
+            Patch("core/tokens/store.py", "async def authenticate(", "_SEEN = {}\n\n\nasync def authenticate("),
             Patch(
                 "core/tokens/store.py",
                 "    if record is None:\n        return None\n    entry = decode(record)\n"
@@ -197,7 +197,7 @@ BUGS: dict[str, KnownBug] = {
         "writes are accepted although free disk space is below the reserve on every node",
         ("refuses-writes",),
         "writes while the disks of all nodes are nearly full",
-        (Patch("server/node.py", "check_room=self._disk.check,", "check_room=lambda: None,"),),
+        (Patch("server/node.py", "check_disk_space=self._disk.check,", "check_disk_space=lambda: None,"),),
     ),
     "outlive-lease": KnownBug(
         "leases expire an hour too late",

@@ -129,31 +129,31 @@ class _Running:
 
 
 class CampaignRunner:
-    """Starts up to `at_once` concurrent runs and collects their outcomes. signal: the signal received, or 0."""
+    """Starts up to `concurrency` concurrent runs and collects their outcomes. signal: the signal received, or 0."""
 
-    def __init__(self, say: Say, at_once: int = 1) -> None:
+    def __init__(self, say: Say, concurrency: int = 1) -> None:
         self._say = say
-        self._at_once = at_once
+        self._concurrency = concurrency
         self._running: list[_Running] = []
         self._made: dict[str, Outcome] = {}
         self.signal = 0
 
     def go(self, jobs: Sequence[Job]) -> list[Outcome]:
         """Run the jobs and return their outcomes in the order of `jobs`. No job starts after a signal."""
-        waiting = deque(order(jobs) if self._at_once > 1 else jobs)
+        waiting = deque(order(jobs) if self._concurrency > 1 else jobs)
         with self._signals():
             while waiting or self._running:
                 while waiting and not self.signal and self._may_begin(waiting[0]):
                     self._begin(waiting.popleft())
                 if self.signal:
                     waiting.clear()
-                self._look()
+                self._poll()
         return [self._made[key] for job in jobs if (key := str(job.settings.folder)) in self._made]
 
     def _may_begin(self, job: Job) -> bool:
         if any(ALONE in running.job.scenario.tags for running in self._running):
             return False
-        return len(self._running) < (1 if ALONE in job.scenario.tags else self._at_once)
+        return len(self._running) < (1 if ALONE in job.scenario.tags else self._concurrency)
 
     def _begin(self, job: Job) -> None:
         scenario, settings = job.scenario, job.settings
@@ -168,7 +168,7 @@ class CampaignRunner:
             self._made[str(settings.folder)] = skipped
             return
         argv = command(scenario.name, settings, host)
-        if self._at_once > 1:
+        if self._concurrency > 1:
             with (settings.folder / OUTPUT).open("wb") as log_file:
                 process = subprocess.Popen(argv, stdout=log_file, stderr=subprocess.STDOUT, start_new_session=True)
         else:
@@ -178,7 +178,7 @@ class CampaignRunner:
         if self.signal:  # the signal arrived while the process was starting
             process.send_signal(self.signal)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Wait one polling interval, collect finished runs and terminate overdue runs."""
         time.sleep(_POLL_S)
         for running in list(self._running):

@@ -121,7 +121,11 @@ def run(
     ]
     command = command_line(sys.argv[1:], former)
     _run(
-        planned, seed=run_seed, at_once=jobs, out=out, command=command if everything or tag or len(planned) > 1 else ""
+        planned,
+        seed=run_seed,
+        concurrency=jobs,
+        out=out,
+        command=command if everything or tag or len(planned) > 1 else "",
     )
 
 
@@ -146,7 +150,13 @@ def self_check(bugs: Sequence[str], control: bool, seed: int | None, jobs: int, 
     run_seed = secrets.randbelow(SEEDS) if seed is None else seed
     names = [(CONTROL if control else SELF_CHECK) + bug for bug in bugs or BUGS]
     planned = [Job(catalogue.load(name), Settings(run_seed, _folder(out, name, run_seed))) for name in names]
-    _run(planned, seed=run_seed, at_once=jobs, out=out, command=command_line(sys.argv[1:]) if len(planned) > 1 else "")
+    _run(
+        planned,
+        seed=run_seed,
+        concurrency=jobs,
+        out=out,
+        command=command_line(sys.argv[1:]) if len(planned) > 1 else "",
+    )
 
 
 @main.command()
@@ -167,7 +177,7 @@ def replay(folder: Path, out: Path) -> None:
     settings = Settings(
         before.seed, _folder(out, before.scenario, before.seed), before.nodes, before.minutes, before.time_scale
     )
-    _run([Job(scenario, settings, before.host or "auto")], seed=before.seed, at_once=1, out=out)
+    _run([Job(scenario, settings, before.host or "auto")], seed=before.seed, concurrency=1, out=out)
 
 
 @main.command("report")
@@ -269,10 +279,10 @@ def command_line(arguments: Sequence[str], former: Path | None = None) -> str:
     return command if former is None else command.replace(shlex.quote(str(former)), "OLD")
 
 
-def _run(jobs: Sequence[Job], *, seed: int, at_once: int, out: Path, command: str = "") -> None:
+def _run(jobs: Sequence[Job], *, seed: int, concurrency: int, out: Path, command: str = "") -> None:
     """Run the jobs, print a summary and exit. If `command` is given, also record the runs as a campaign."""
     began, start_s = campaign.now(), time.monotonic()
-    runs = CampaignRunner(click.echo, at_once)
+    runs = CampaignRunner(click.echo, concurrency)
     try:
         outcomes = runs.go(jobs)
     except HostError as problem:
@@ -282,7 +292,7 @@ def _run(jobs: Sequence[Job], *, seed: int, at_once: int, out: Path, command: st
             Campaign(
                 command=command,
                 seed=seed,
-                jobs=at_once,
+                jobs=concurrency,
                 commit=campaign.commit(),
                 machine=campaign.machine(),
                 began=began,

@@ -62,7 +62,7 @@ class ChaosCluster:
         self.shares: Sequence[str] = ()
         self.token = ""
         self.noted: NodeEventCallback = lambda _node, _what, _details: None
-        self._beside: list[ChaosCluster] = []
+        self._start_second_cluster: list[ChaosCluster] = []
         node_ids = [f"{name}-{number}" for number in range(1, count + 1)]
         self._guest = guest
         if guest:
@@ -239,12 +239,12 @@ class ChaosCluster:
         self._host.add(name)
         return tuple(self._host.command(name))
 
-    def beside(self, name: str, count: int) -> ChaosCluster:
+    def start_second_cluster(self, name: str, count: int) -> ChaosCluster:
         """Start a second cluster in the same network and wait until it serves requests. Raises ClusterError."""
         folder = self._local.directory / name
         folder.mkdir(mode=0o700)
         cluster = ChaosCluster(folder, self._host, count, self._config, name=name, guest=True)
-        self._beside.append(cluster)
+        self._start_second_cluster.append(cluster)
         cluster.noted = self.noted
         for node_id in cluster.nodes:
             cluster.launch(node_id)
@@ -268,7 +268,7 @@ class ChaosCluster:
 
     def close(self) -> None:
         """Stop every node and close the host."""
-        for other in self._beside:
+        for other in self._start_second_cluster:
             other.close()
         for client in self._probes.values():
             client.close()

@@ -146,7 +146,7 @@ class Cluster(Protocol):
         Return the command prefix that runs a program there. The prefix does not fork.
         """
 
-    def beside(self, name: str, count: int) -> Cluster:
+    def start_second_cluster(self, name: str, count: int) -> Cluster:
         """Start a second, initialized and unsealed cluster in the same network, with nodes NAME-1 to NAME-N.
 
         It is closed with this cluster. The runner neither monitors nor heals it.

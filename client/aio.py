@@ -98,7 +98,7 @@ class AsyncClient(ClientBase):
     async def logged_in(self, answer: LogicalResponse, code: Code = "") -> LogicalResponse:
         enrolled = {method: await self._execute(call) for method, call in auth.enrolments(answer, code).items()}
         keys = {method: str((given.data or {}).get("url")) for method, given in enrolled.items()}
-        if (more := auth.second_factor(answer, code, keys)) is not None:
+        if (more := auth.mfa_validation_call(answer, code, keys)) is not None:
             answer = await self._execute(more)
         self.token = auth.token_of(answer)
         return answer

@@ -154,7 +154,7 @@ class CachedKv:
         with self._lock:
             self._check_token()
             if self._entries.keep(key, secret, requested_at, generation) and self._watcher is not None:
-                self._watcher.kept(key)
+                self._watcher.on_cached(key)
         self._end_flight(key, generation)
         flight.set_result(secret)
 
@@ -238,5 +238,5 @@ class AsyncCachedKv:
         secret = await self._client.kv.get(key.path, version=key.version, mount=key.mount)
         self._check_token()
         if self._entries.keep(key, secret, requested_at, generation) and self._watcher is not None:
-            self._watcher.kept(key)
+            self._watcher.on_cached(key)
         return secret

@@ -38,7 +38,7 @@ class Lane:
     since: int = 0
     from_s: float = float("inf")
     replaces: Lane | None = None
-    stands: bool = False
+    is_valid: bool = False
     revision: int = 0
     contact_s: float = 0.0
 
@@ -53,7 +53,7 @@ class Coverage:
         self._gathering = False
         self._refused_until = float("-inf")
 
-    def kept(self, key: Key, now: float) -> bool:
+    def on_cached(self, key: Key, now: float) -> bool:
         """Register a newly cached secret. Return whether the caller must wait GATHER_S and then call `begin`."""
         if now < self._refused_until or any(lane.mount == key.mount and key.path in lane.paths for lane in self._lanes):
             return False
@@ -69,7 +69,7 @@ class Coverage:
         mount = next(iter(self._wanted))
         wanted = self._wanted[mount]
         joined = next(
-            (lane for lane in self._lanes if lane.mount == mount and lane.stands and len(lane.paths) < WATCHED_MAX),
+            (lane for lane in self._lanes if lane.mount == mount and lane.is_valid and len(lane.paths) < WATCHED_MAX),
             None,
         )
         paths = set() if joined is None else set(joined.paths)
@@ -92,7 +92,7 @@ class Coverage:
             return lane
         replaced = None
         if event.kind is KvEventKind.STANDING:
-            lane.stands = True
+            lane.is_valid = True
             if not lane.since:  # not resumed, so there is a gap since any earlier watch
                 self._entries.doubt(lane.mount, lane.paths)
                 lane.from_s = now
@@ -116,7 +116,7 @@ class Coverage:
             return
         self._lanes.remove(lane)
         self._entries.doubt(lane.mount, lane.paths)
-        if not lane.stands:
+        if not lane.is_valid:
             self._refused_until = now + REFUSED_S
         elif error is not None and not isinstance(error, Unavailable):
             for path in lane.paths:

@@ -46,9 +46,9 @@ class ThreadWatcher(_Watcher):
         self._lock = lock
         self._closed = threading.Event()
 
-    def kept(self, key: Key) -> None:
+    def on_cached(self, key: Key) -> None:
         """Start watching a newly cached secret. The caller must hold the lock."""
-        if not self._closed.is_set() and self._coverage.kept(key, self._clock()):
+        if not self._closed.is_set() and self._coverage.on_cached(key, self._clock()):
             threading.Thread(target=self._gather, name="holdfast watch", daemon=True).start()
 
     def close(self) -> None:
@@ -94,9 +94,9 @@ class TaskWatcher(_Watcher):
         self._tasks: set[asyncio.Task[None]] = set()
         self._closed = False
 
-    def kept(self, key: Key) -> None:
+    def on_cached(self, key: Key) -> None:
         """Start watching a newly cached secret."""
-        if not self._closed and self._coverage.kept(key, self._clock()):
+        if not self._closed and self._coverage.on_cached(key, self._clock()):
             self._start(self._gather())
 
     def close(self) -> None:

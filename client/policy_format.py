@@ -77,7 +77,7 @@ def format_policy(text: str) -> str:
             raise NotHcl("the policy is JSON, and fmt formats only HCL")
         body = reader.body(closing="", depth=0)
     except HclError as error:
-        line, column = Lines(text).place(error.at)
+        line, column = Lines(text).line_and_column(error.at)
         raise NotHcl(f"line {line}, column {column}: {error.what}") from None
     lines = _body_lines(body.members, "")
     return "\n".join(lines) + "\n" if lines else ""

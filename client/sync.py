@@ -158,7 +158,7 @@ class Client(ClientBase):
         """
         enrolled = {method: self._execute(call) for method, call in auth.enrolments(answer, code).items()}
         keys = {method: str((given.data or {}).get("url")) for method, given in enrolled.items()}
-        if (more := auth.second_factor(answer, code, keys)) is not None:
+        if (more := auth.mfa_validation_call(answer, code, keys)) is not None:
             answer = self._execute(more)
         self.token = auth.token_of(answer)
         return answer

@@ -129,9 +129,9 @@ def holder_of(token: bytes, keytab: str, service: str) -> str:
             byref(minor), name, _INDEFINITE, None, _ACCEPT, byref(store), byref(key), None, None
         )
         _check(library, major, minor)
-        given, answer, shown = _Buffer.of(token), _Buffer(), _Buffer()
+        value, answer, shown = _Buffer.of(token), _Buffer(), _Buffer()
         major = library.gss_accept_sec_context(
-            byref(minor), byref(context), key, byref(given), None, byref(who), None, byref(answer), None, None, None
+            byref(minor), byref(context), key, byref(value), None, byref(who), None, byref(answer), None, None, None
         )
         _check(library, major, minor)
         if major & _CONTINUE:

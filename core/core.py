@@ -119,7 +119,7 @@ class Core:
     barrier: returns the open barrier; raises Uninitialized or Sealed.
     system: additional system mounts.
     check_side_effects: raises Unavailable while this cluster must not change external systems.
-    check_room: raises NoSpace when secrets engines must not store more data.
+    check_disk_space: raises NoSpace when secrets engines must not store more data.
     waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
     longest_ttl_s: the system's maximum TTL.
     """
@@ -141,7 +141,7 @@ class Core:
         limits: Limits | None = None,
         rate_limiter: RateLimiter | None = None,
         network: NetworkGuard | None = None,
-        check_room: Callable[[], None] = lambda: None,
+        check_disk_space: Callable[[], None] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
         waited_s: Callable[[], float] = lambda: 0.0,
         longest_ttl_s: int = LONGEST_TTL_S,
@@ -174,7 +174,7 @@ class Core:
         contexts = Contexts(
             policy or policies,
             workers=WorkerPool(waiting_max=AUTHENTICATED_WAITING_MAX),
-            unauthenticated=WorkerPool(name="strangers", nice=UNAUTHENTICATED_NICE),
+            unauthenticated=WorkerPool(name="unauthenticated", nice=UNAUTHENTICATED_NICE),
             outside=WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"),
             runtime=runtime,
             longest_ttl_s=longest_ttl_s,
@@ -202,7 +202,7 @@ class Core:
             acting,
             runtime=runtime,
             limits=self._limits,
-            check_room=check_room,
+            check_disk_space=check_disk_space,
             deferral=Deferral(engines, self._gate),
         )
         self._actions = ActionRunner(
@@ -250,13 +250,13 @@ class Core:
             raise Overloaded("too many requests are in flight on this node: back off or use another node")
         if not request.leave and self._router.may_read(request):
             try:
-                (answer,) = await self.read_all((request,))
+                (response,) = await self.read_all((request,))
             except Unavailable:
                 self._accept(request)  # report a malformed request as malformed, in any node state
                 raise
-            if isinstance(answer, HoldfastError):
-                raise answer
-            return answer
+            if isinstance(response, HoldfastError):
+                raise response
+            return response
         call = self._accept(request)
         if self.check_retry is not None and call.request.request_id is not None and call.request.request_id.age_ms:
             self.check_retry(call.request.request_id.age_ms)
@@ -419,9 +419,9 @@ class Core:
             if (
                 len(requests) == 1
                 and timeout_s > 0
-                and (answer := await self._coalescer.serve(requests[0])) is not None
+                and (response := await self._coalescer.serve(requests[0])) is not None
             ):
-                return [answer]
+                return [response]
             responses = await self._read_batch(self._new_batch(requests), deadline or Deadline(timeout_s))
         finally:
             self._in_flight -= len(requests)
@@ -453,7 +453,7 @@ class Core:
     async def _run_tier(
         self,
         batch: ReadBatch,
-        answer: Callable[[Sequence[int]], Coroutine[Any, Any, None]],
+        response: Callable[[Sequence[int]], Coroutine[Any, Any, None]],
         indexes: Sequence[int],
         deadline: Deadline,
     ) -> None:
@@ -463,7 +463,7 @@ class Core:
         """
         if await batch.begin_iteration(self._rate_limiter):
             with contextlib.suppress(TimeoutError):
-                await deadline.within(answer(indexes), self._consensus.overdue, self._alarms)
+                await deadline.within(response(indexes), self._consensus.overdue, self._alarms)
 
     async def _read_uncached(self, index: int, deadline: Deadline, batch: ReadBatch) -> Response | HoldfastError:
         """Evaluate one read and return its response or error. Its audit entries are written with those of the batch."""

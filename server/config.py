@@ -157,7 +157,7 @@ class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         return self.on_quorum_return == "peers" if self.share_with_peers is None else self.share_with_peers
 
     @property
-    def asks_peers(self) -> bool:
+    def unseals_from_peers(self) -> bool:
         """Whether the node requests the root key from other members to unseal itself."""
         return self.on_quorum_return == "peers" or (self.on_quorum_return == "auto" and self.shares_with_peers)
 

@@ -152,7 +152,7 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
         api=api,
         cluster=cluster,
         seal=msgspec.structs.replace(config.seal, providers=providers),
-        snapshots=snapshot_config.placed(config.snapshots, folder),
+        snapshots=snapshot_config.resolve_paths(config.snapshots, folder),
         hsm=config.hsm and provider_credentials.with_paths_from(config.hsm, folder),
         data_dir=str(folder / config.data_dir),
     )

@@ -51,7 +51,7 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A command from the benchmark runner.
 
     do: status, cpu, write, read, probe or events.
-    at_once: the number of concurrent operations.
+    concurrency: the number of concurrent operations.
     operations, seconds: the run stops at whichever limit is reached first; 0 means no limit.
     keys: the number of distinct keys written.
     front_s: CPU time spent before each operation to simulate a gateway, which spreads operations over loop iterations.
@@ -59,7 +59,7 @@ class Order(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """
 
     do: str
-    at_once: int = 1
+    concurrency: int = 1
     operations: int = 0
     seconds: float = 0.0
     value_bytes: int = 256
@@ -100,7 +100,7 @@ class Worker:
         assert isinstance(outcome, Applied)
 
     async def _load(self, order: Order, work: Callable[[int], Awaitable[object]]) -> dict[str, Any]:
-        """Run `at_once` sequential loops concurrently. `samples` has (end time, latency) of each success."""
+        """Run `concurrency` sequential loops concurrently. `samples` has (end time, latency) of each success."""
         samples: list[tuple[float, float]] = []
         failures = 0
         left = order.operations or sys.maxsize
@@ -122,7 +122,7 @@ class Worker:
                     failures += 1
                     await asyncio.sleep(PROBE_PAUSE_S)
 
-        await asyncio.gather(*(loop() for _ in range(order.at_once)))
+        await asyncio.gather(*(loop() for _ in range(order.concurrency)))
         return {"samples": samples, "failures": failures, "wall_s": time.monotonic() - began}
 
     async def _probe(self, seconds: float, gone: str) -> float | None:
@@ -218,8 +218,8 @@ async def _serve(worker: Worker) -> None:
         _answer(await worker.obey(msgspec.json.decode(line, type=Order)))
 
 
-def _answer(answer: dict[str, Any]) -> None:
-    sys.stdout.buffer.write(msgspec.json.encode(answer) + b"\n")
+def _answer(response: dict[str, Any]) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(response) + b"\n")
     sys.stdout.buffer.flush()
 
 

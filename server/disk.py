@@ -28,20 +28,20 @@ class DiskRoom:
     """The free-space state of this node and, on the leader, of the other members. Performs no I/O.
 
     low: whether this node is below its reserve.
-    room_bytes: the free space above the reserve on the fullest disk; negative below the reserve.
+    available_bytes: the free space above the reserve on the fullest disk; negative below the reserve.
     low_members: the members that reported to this leader that they are below their reserve.
     """
 
     def __init__(self, node_id: str = "this node") -> None:
         self._node_id = node_id
         self.low = False
-        self.room_bytes = 0
+        self.available_bytes = 0
         self.low_members: frozenset[str] = frozenset()
 
-    def update(self, room_bytes: int, reserve_bytes: int) -> bool:
+    def update(self, available_bytes: int, reserve_bytes: int) -> bool:
         """Record a measurement. Return whether `low` changed."""
-        before, self.room_bytes = self.low, room_bytes
-        self.low = room_bytes < (reserve_bytes * (BACK - 1) if before else 0)
+        before, self.available_bytes = self.low, available_bytes
+        self.low = available_bytes < (reserve_bytes * (BACK - 1) if before else 0)
         return self.low != before
 
     def check_here(self) -> None:
@@ -95,34 +95,34 @@ class DiskWatch:
         self._reserve_bytes = reserve_bytes
         self._folders = folders
         self._consensus = consensus
-        self._handed_on = False
+        self._handed_over = False
         self._room = DiskRoom(node_id)
 
     @property
-    def room_bytes(self) -> int:
+    def available_bytes(self) -> int:
         """The free space above the reserve on the fullest disk; negative below the reserve."""
-        return self._room.room_bytes
+        return self._room.available_bytes
 
     async def step(self) -> float:
         """Check the local disks and, on the leader, the members' reports. Raises StorageFailed if the data folder is
         gone.
         """
-        room_bytes, reserve_bytes, folder = await asyncio.to_thread(self._look, list(self._folders()))
-        changed = self._room.update(room_bytes, reserve_bytes)
+        available_bytes, reserve_bytes, folder = await asyncio.to_thread(self._measure, list(self._folders()))
+        changed = self._room.update(available_bytes, reserve_bytes)
         low = self._room.low
         if changed:
             (log.error if low else log.info)(
                 "disk_low" if low else "disk_has_room",
                 folder=str(folder),
-                free_bytes=room_bytes + reserve_bytes,
+                free_bytes=available_bytes + reserve_bytes,
                 reserve_bytes=reserve_bytes,
             )
-        self._consensus.set_low_on_room(low=low)
+        self._consensus.set_low_on_disk(low=low)
         if self._consensus.leads():
             await self._lead(still_low=low and not changed)
         else:
-            self._room.low_members, self._handed_on = frozenset(), False
-        return LOOK_S if low or room_bytes >= reserve_bytes else LOOK_NEAR_S
+            self._room.low_members, self._handed_over = frozenset(), False
+        return LOOK_S if low or available_bytes >= reserve_bytes else LOOK_NEAR_S
 
     def check_here(self) -> None:
         """Raise NoSpace if this node is below its reserve."""
@@ -131,11 +131,11 @@ class DiskWatch:
     def check(self) -> None:
         """On the leader, raise NoSpace if the cluster must reject writes."""
         self._room.check_here()
-        self._room.low_members = self._consensus.low_on_room()
+        self._room.low_members = self._consensus.low_on_disk()
         if self._room.low_members:
             self._room.check([peer.member.node_id for peer in self._consensus.status().peers if peer.member.voter])
 
-    def _look(self, folders: list[Path]) -> tuple[int, int, Path]:
+    def _measure(self, folders: list[Path]) -> tuple[int, int, Path]:
         """Return (free space above the reserve, reserve, folder) for the fullest disk."""
         self._data.check()
         measurements = []
@@ -155,16 +155,16 @@ class DiskWatch:
 
         The transfer waits for the second check, because disks of equal size fill up within the same second.
         """
-        self._room.low_members = self._consensus.low_on_room()
+        self._room.low_members = self._consensus.low_on_disk()
         if not self._room.low:
-            self._handed_on = False
-        elif still_low and not self._handed_on:  # once: each attempt holds up proposals
-            self._handed_on = True
+            self._handed_over = False
+        elif still_low and not self._handed_over:  # once: each attempt holds up proposals
+            self._handed_over = True
             status = self._consensus.status()
             unsealed = [peer.member.node_id for peer in status.peers if peer.eligible and peer.member.voter]
-            await self._hand_on([name for name in unsealed if name not in {status.node_id, *self._room.low_members}])
+            await self._hand_over([name for name in unsealed if name not in {status.node_id, *self._room.low_members}])
 
-    async def _hand_on(self, successors: list[str]) -> None:
+    async def _hand_over(self, successors: list[str]) -> None:
         for successor in successors:
             try:
                 await self._consensus.transfer_leadership(successor, timeout_s=TRANSFER_TIMEOUT_S)

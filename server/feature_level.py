@@ -68,7 +68,7 @@ class FeatureLevelManager:
         level = self._raft.state.feature_level
         if level >= NEWEST_LEVEL:
             return ""
-        where = " at the primary cluster" if self._replication.standings.secondary else ""
+        where = " at the primary cluster" if self._replication.state_tracker.secondary else ""
         return (
             f"The cluster is at feature level {level:d}, and this node supports level {NEWEST_LEVEL:d}. When every node"
             f" and secondary is upgraded, run `holdfast operator feature-level raise`{where}."
@@ -77,7 +77,7 @@ class FeatureLevelManager:
     async def step(self) -> float:
         """On a secondary's leader, update the level that the reports to the primary declare as supported."""
         reporter = self._replication.reporter
-        if not (self._raft.leads() and self._replication.standings.secondary):
+        if not (self._raft.leads() and self._replication.state_tracker.secondary):
             reporter.supported_level = UNKNOWN
         elif self._raft.state.feature_level >= NEWEST_LEVEL:
             reporter.supported_level = NEWEST_LEVEL
@@ -93,11 +93,11 @@ class FeatureLevelManager:
         if set(ctx.request.data) - {"level"}:
             raise InvalidArgument("the only parameter is level; nothing was changed", field="data")
         await self._raft.read_barrier(timeout_s=ctx.timeout_s)
-        seal, standing_revision = self._raft.state.get(SEAL_KEY), self._replication.standings.revision
+        seal, standing_revision = self._raft.state.get(SEAL_KEY), self._replication.state_tracker.revision
         assert seal is not None, "the caller's token was checked, so the cluster is initialized"
         current = level_of(seal.value)
         wanted = _valid_level(ctx.data["level"] or NEWEST_LEVEL, current)
-        if wanted > current and self._replication.standings.secondary:
+        if wanted > current and self._replication.state_tracker.secondary:
             raise FailedPrecondition("a secondary follows the feature level of its primary: raise the level there")
         members, secondaries = await self._members(), self._secondaries()
         if wanted > current:
@@ -139,10 +139,10 @@ class FeatureLevelManager:
             return UNKNOWN
 
     def _secondaries(self) -> list[Support]:
-        standing, reports = self._replication.standings.current, self._replication.source.heard
+        replication_state, reports = self._replication.state_tracker.current, self._replication.source.heard
         oldest_s = self._runtime.monotonic() - REPORT_AGE_MAX_S
         levels = {name: heard.report.supported_level for name, heard in reports.items() if heard.at_s >= oldest_s}
-        registered = () if standing is None else standing.secondaries
+        registered = () if replication_state is None else replication_state.secondaries
         return [Support(secondary.id, levels.get(secondary.id, UNKNOWN)) for secondary in registered]
 
 

@@ -140,12 +140,12 @@ def serve_forwarded(
 ) -> None:
     """Register the handlers for requests that other members forward to this node."""
 
-    async def answer(caller: str, payload: bytes) -> bytes:
+    async def response(caller: str, payload: bytes) -> bytes:
         decode = partial(decode_request, payload, forwarded_by=caller)
         return await response_codec.encode_async(await handle(await json_worker.parse(payload, decode)))
 
     for name in (CORE_REQUEST, CORE_ACTION):
-        serve_member(calls, name, answer, on_fatal)
+        serve_member(calls, name, response, on_fatal)
     for path, name in released_actions.CALLS.items():
 
         async def answer_order(caller: str, payload: bytes, path: str = path) -> bytes:

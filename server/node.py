@@ -22,7 +22,7 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.cluster.raft.consensus import Consensus, Member, Role
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.heirs import check_heirs_are_current
+from holdfast.cluster.replication.heirs import check_dr_secondaries_current
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -232,7 +232,7 @@ class Node:
             folders=self._auditing.devices.folders,
             consensus=self._consensus,
         )
-        self._metrics.watch_disk(lambda: self._disk.room_bytes)
+        self._metrics.watch_disk(lambda: self._disk.available_bytes)
 
     def _guard_keys(self) -> None:
         """Set up access to the root key: joining, sealing and unsealing."""
@@ -249,7 +249,7 @@ class Node:
             memory=self._data_dir / "refused-credentials.json",
             event=self._auditing.event,
             trusts=self._joining.trusts,
-            check_secondaries=lambda: check_heirs_are_current(self._replication, runtime.monotonic()),
+            check_secondaries=lambda: check_dr_secondaries_current(self._replication, runtime.monotonic()),
             runtime=runtime,
         )
 
@@ -273,7 +273,7 @@ class Node:
                 consensus=self._consensus,
                 seal=self._seal,
                 metrics=self._metrics,
-                check_room=self._disk.check_here,
+                check_disk_space=self._disk.check_here,
                 runtime=runtime,
             )
 
@@ -314,7 +314,7 @@ class Node:
             runtime=runtime,
             rate_limiter=rate_limiter(self._metrics, runtime),
             lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
-            check_room=self._disk.check,
+            check_disk_space=self._disk.check,
             check_side_effects=self._replication.fence.check_side_effects,
             waited_s=self._suspension.waited_s,
             longest_ttl_s=longest_ttl_s(config),
@@ -374,17 +374,19 @@ class Node:
                 consensus=consensus,
                 calls=self._network,
                 wraps=self._sealing.wraps,
-                keeper=self._sealing.providers,
+                manager=self._sealing.providers,
                 runtime=runtime,
             ).mounts(),
             *RaftPaths(consensus, self._raft, admitted=self._joining.admitted, runtime=runtime).mounts(),
             *LeadershipPaths(consensus, folder=Path(self._config.data_dir), runtime=runtime).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
-            *ObservingPaths(self._config, self._metrics, runtime, lambda: self._interceptor.under_way()).mounts(),
+            *ObservingPaths(
+                self._config, self._metrics, runtime, lambda: self._interceptor.calls_in_progress()
+            ).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *self._replication.mounts(self._seal, self._auditing.event),
-            *Redemption(consensus, lambda asked: self._core.serve_unauthenticated(asked), runtime=runtime).mounts(),
+            *Redemption(consensus, lambda request: self._core.serve_unauthenticated(request), runtime=runtime).mounts(),
         ]
 
     def _on_fatal(self, error: Fatal) -> None:
@@ -430,13 +432,13 @@ class Node:
                 self._consensus,
                 initialized=self._seal.initialized,
                 sealed=self._seal.sealed,
-                secondary=self._replication.standings.closed,
+                secondary=self._replication.state_tracker.closed,
             ),
             node_id=self._config.node_id,
             version=holdfast.__version__,
             leader_id=self._consensus.leader_id(),
-            dr_mode=self._replication.standings.role(Mode.DR),
-            performance_mode=self._replication.standings.role(Mode.PERFORMANCE),
+            dr_mode=self._replication.state_tracker.role(Mode.DR),
+            performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
         )
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
@@ -473,7 +475,7 @@ class Node:
         )
         gateways = Gateways(
             grpc=GrpcGateway(self._interceptor, methods),
-            vault=VaultGateway(self._interceptor, self._handle, snapshots, self._leader_elsewhere),
+            vault=VaultGateway(self._interceptor, self._handle, snapshots, self._remote_leader_address),
             azure=AzureGateway(self._interceptor, self._handle, self._config.azure),
             aws=AwsGateway(self._interceptor, self._handle, self._core.signer, self._config.aws, now=self._runtime.now),
         )
@@ -524,13 +526,13 @@ class Node:
             gateways,
             Credentials(knows_token=inspector.knows_token, signing_token=signing_token, clock=clock),
             overdue=self._raft.overdue,
-            has_room=lambda: self._interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
+            has_capacity=lambda: self._interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
             on_request=self._loop_lag.note_request,
             on_shed=self._metrics.request_shed,
             clock=clock,
         )
 
-    def _leader_elsewhere(self) -> str:
+    def _remote_leader_address(self) -> str:
         """Return the leader's API address, or an empty string if the leader is unknown or is this node."""
         status = self._consensus.status()
         if status.role is Role.LEADER:

@@ -15,14 +15,14 @@ from holdfast.cluster.seal.providers.health import ProviderStatus
 class KeyCollector(Collector):
     """Collects key metrics at each scrape. Only an unsealed leader reports the key terms and re-encryption."""
 
-    def __init__(self, keeper: KeyManager) -> None:
-        self._keeper = keeper
+    def __init__(self, manager: KeyManager) -> None:
+        self._manager = manager
 
     def collect(self) -> Iterator[Metric]:
-        if (undecryptable := self._keeper.retirement.undecryptable) is not None:
+        if (undecryptable := self._manager.retirement.undecryptable) is not None:
             text = "Records that no key of this cluster decrypts, as of the latest check."
             yield GaugeMetricFamily("holdfast_undecryptable_records", text, value=undecryptable)
-        seen = self._keeper.seen
+        seen = self._manager.seen
         if seen is None:
             return
         gauges: list[tuple[str, str, float]] = [

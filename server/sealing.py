@@ -66,7 +66,7 @@ class Sealing:
             metrics.root_key_handover(why, outcome)
             event("root_key_handover", why=why, receiver=receiver, outcome=outcome)
 
-        self._giver = KeySender(
+        self._key_sender = KeySender(
             seal,
             consensus,
             calls,
@@ -97,7 +97,7 @@ class Sealing:
             consensus,
             seal,
             renew_wraps=self.wraps.renewed,
-            unseal_members=lambda: self._giver.unseal_members(rotated=True),
+            unseal_members=lambda: self._key_sender.unseal_members(rotated=True),
             check_secondaries=check_secondaries,
             runtime=runtime,
         )
@@ -116,7 +116,7 @@ class Sealing:
             consensus,
             calls,
             node_id=node_id,
-            ask=settings.asks_peers,
+            ask=settings.unseals_from_peers,
             first=self.providers.unseal if settings.on_quorum_return == "auto" else None,
             lost_quorum=lambda: self._guard.lost_quorum,
             runtime=runtime,
@@ -161,4 +161,4 @@ class Sealing:
 
     async def unseal_members(self) -> Sequence[UnsealResult]:
         """Send the root key to the other members, and return the result for each."""
-        return await self._giver.unseal_members()
+        return await self._key_sender.unseal_members()

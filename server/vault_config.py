@@ -86,7 +86,7 @@ class _Reader:
         self._problems: list[tuple[int, str]] = []
 
     def refuse(self, at: int, what: str) -> None:
-        self._problems.append((self._lines.place(at)[0], what))
+        self._problems.append((self._lines.line_and_column(at)[0], what))
 
     def settings(self, block: _Block, *taken: str) -> dict[str, Any]:
         """Return the block's settings that are listed in `taken`. Reject any other, unless it is empty or false."""
@@ -123,7 +123,7 @@ def document(text: str) -> dict[str, Any]:
     try:
         body = parse(text)
     except HclError as misplaced:
-        line, column = Lines(text).place(misplaced.at)
+        line, column = Lines(text).line_and_column(misplaced.at)
         raise Unusable(f"line {line}, column {column}: {misplaced.what}") from None
     except InvalidArgument:
         raise Unusable("this is too long for a node's configuration") from None

@@ -40,10 +40,10 @@ class Watch:
 class CachedValue:
     """A value and the watches of the records that it was computed from."""
 
-    __slots__ = ("stood_at", "value", "watches")
+    __slots__ = ("valid_at", "value", "watches")
 
     def __init__(self, value: Any, watches: Sequence[Watch]) -> None:
-        self.stood_at = -1
+        self.valid_at = -1
         """The value of `RecordCache.applies` when this value was last found valid."""
         self.value = value
         self.watches = watches
@@ -111,10 +111,10 @@ class RecordCache:
     def find(self, name: Hashable) -> CachedValue | None:
         """Return the value cached under a name if it is still valid, otherwise None."""
         cached = self._values.get(name)
-        if cached is None or cached.stood_at == self.applies:
+        if cached is None or cached.valid_at == self.applies:
             return cached
         if cached.is_valid:
-            cached.stood_at = self.applies
+            cached.valid_at = self.applies
             return cached
         del self._values[name]
         return None

@@ -224,7 +224,7 @@ class Sender:
             await self._settle()
         except BatchRejected:
             self._unsettled.clear()
-            self._chain.begin_anew()
+            self._chain.start_new_chain()
 
     async def _settle(self) -> None:
         """Send the pending lines, retrying once if an old connection is broken. Raises Refused or OSError."""

@@ -13,9 +13,9 @@ TIMEOUT_MS_DEFAULT = 1500
 """The maximum and the default of write_timeout, in milliseconds. The core waits for 2 s."""
 
 
-def write_timeout_s(given: str) -> float:
+def write_timeout_s(value: str) -> float:
     """Parse write_timeout into seconds; "" means the default. Raises InvalidArgument."""
-    timeout_s = float(parse_seconds(given or f"{TIMEOUT_MS_DEFAULT}ms") or 0)
+    timeout_s = float(parse_seconds(value or f"{TIMEOUT_MS_DEFAULT}ms") or 0)
     if not 0.001 <= timeout_s <= TIMEOUT_MS_MAX / 1000:
         raise InvalidArgument(
             f'write_timeout must be a duration from "1ms" to "{TIMEOUT_MS_MAX}ms", such as "2s"', field="write_timeout"

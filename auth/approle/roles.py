@@ -136,12 +136,14 @@ def _role_response(role: Role) -> dict[str, Any]:
         "secret_id_num_uses": role.secret_id_num_uses,
         "secret_id_ttl": role.secret_id_ttl,
         "local_secret_ids": False,
-        **role.params.shown(),
+        **role.params.to_response(),
     }
 
 
 class _Roles(Records[Role]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Role | None) -> RecordWithWarnings[Role]:
+    async def build_record(
+        self, ctx: HandlerContext, view: StorageView, before: Role | None
+    ) -> RecordWithWarnings[Role]:
         role, name = before, role_name(ctx)
         if role is None:
             role = Role(uuid=ctx.random_bytes(16).hex(), role_id=ctx.data["role_id"] or _drawn(ctx))
@@ -152,7 +154,7 @@ class _Roles(Records[Role]):
             role = msgspec.structs.replace(role, role_id=ctx.data["role_id"])
         return _apply_updates(role, ctx.data), ()
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
         return _role_response(record)
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002

@@ -150,18 +150,18 @@ def _drawn(ctx: HandlerContext) -> str:
     return str(UUID(bytes=ctx.random_bytes(16), version=4))
 
 
-def _within(asked: int | None, bound: int, name: str, of_role: str) -> int:
+def _within(requested: int | None, bound: int, name: str, of_role: str) -> int:
     """Return the requested limit, or the role's by default. 0 means unlimited. Raises InvalidArgument above
     the role's."""
-    if asked is None:
+    if requested is None:
         return bound
-    if bound and (asked == 0 or asked > bound):
+    if bound and (requested == 0 or requested > bound):
         raise InvalidArgument(f"{name} exceeds the role's {of_role}", field=name)
-    return asked
+    return requested
 
 
-def _check_within(asked: Sequence[str], bounds: Sequence[str], name: str, of_role: str) -> None:
-    if bounds and not all(any(inside(cidr, bound) for bound in bounds) for cidr in asked):
+def _check_within(requested: Sequence[str], bounds: Sequence[str], name: str, of_role: str) -> None:
+    if bounds and not all(any(inside(cidr, bound) for bound in bounds) for cidr in requested):
         raise InvalidArgument(f"{name} is not a subset of the role's {of_role}", field=name)
 
 

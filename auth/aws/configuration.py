@@ -222,7 +222,7 @@ async def access(view: StorageView, service: str, account: str, region: str = ""
 
 
 class _Certificates(Records[Certificate]):
-    async def made(
+    async def build_record(
         self,
         ctx: HandlerContext,
         view: StorageView,  # noqa: ARG002
@@ -239,17 +239,22 @@ class _Certificates(Records[Certificate]):
             ) from None
         return Certificate(pem=pem, type=ctx.data["type"] or "pkcs7"), ()
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: Certificate) -> dict[str, Any]:  # noqa: ARG002
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Certificate) -> dict[str, Any]:  # noqa: ARG002
         return {"aws_public_cert": record.pem, "type": record.type}
 
 
 class _Accounts(Records[Account]):
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Account | None) -> RecordWithWarnings[Account]:  # noqa: ARG002
+    async def build_record(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,  # noqa: ARG002
+        before: Account | None,  # noqa: ARG002
+    ) -> RecordWithWarnings[Account]:
         if f"::{ctx.fields['name']}:role/" not in ctx.data["sts_role"]:
             raise InvalidArgument("sts_role must be the ARN of a role in this account", field="sts_role")
         return Account(**ctx.data), ()
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: Account) -> dict[str, Any]:  # noqa: ARG002
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Account) -> dict[str, Any]:  # noqa: ARG002
         return {"sts_role": record.sts_role, "external_id": record.external_id}
 
 

@@ -33,16 +33,16 @@ def verify_document(data: Mapping[str, Any], certificates: Sequence[str]) -> Doc
         raise LoginRejected("no AWS certificates are configured: write those of your regions to config/certificate")
     try:
         if data["pkcs7"]:
-            shown = signed_message.read(_decoded(data["pkcs7"]))
+            presented = signed_message.read(_decoded(data["pkcs7"]))
         else:
             said = _decoded(data["identity"])
-            shown = signed_message.Signed(said, said, _decoded(data["signature"]), hashes.SHA256())
+            presented = signed_message.Signed(said, said, _decoded(data["signature"]), hashes.SHA256())
     except ValueError as error:
         raise LoginRejected(f"the identity document or its signature is malformed: {error}") from None
-    if not any(_has_signed(pem, shown) for pem in certificates):
+    if not any(_has_signed(pem, presented) for pem in certificates):
         raise LoginRejected("no certificate in config/certificate verifies the identity document")
     try:
-        document = msgspec.convert(json.loads(shown.content), Document)
+        document = msgspec.convert(json.loads(presented.content), Document)
     except (ValueError, RecursionError, msgspec.ValidationError):
         raise LoginRejected("the identity document is malformed") from None
     return document
@@ -52,13 +52,13 @@ def _decoded(text: str) -> bytes:
     return base64.b64decode("".join(text.split()), validate=True)
 
 
-def _has_signed(pem: str, shown: signed_message.Signed) -> bool:
+def _has_signed(pem: str, presented: signed_message.Signed) -> bool:
     key = x509.load_pem_x509_certificate(pem.encode()).public_key()
     try:
-        if isinstance(key, rsa.RSAPublicKey) and isinstance(shown.algorithm, hashes.SHA256):
-            key.verify(shown.signature, shown.covered, padding.PKCS1v15(), shown.algorithm)
+        if isinstance(key, rsa.RSAPublicKey) and isinstance(presented.algorithm, hashes.SHA256):
+            key.verify(presented.signature, presented.covered, padding.PKCS1v15(), presented.algorithm)
         elif isinstance(key, dsa.DSAPublicKey):  # AWS's older certificates, with SHA-1
-            key.verify(shown.signature, shown.covered, shown.algorithm)
+            key.verify(presented.signature, presented.covered, presented.algorithm)
         else:
             return False
     except (InvalidSignature, UnsupportedAlgorithm):

@@ -122,10 +122,10 @@ class AwsMethod:
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     signed = [name for name in _LOGIN if name.startswith("iam_") and ctx.data[name]]
-    shown = [name for name in ("identity", "signature", "pkcs7") if ctx.data[name]]
-    if len(signed) == 4 and not shown:
+    presented = [name for name in ("identity", "signature", "pkcs7") if ctx.data[name]]
+    if len(signed) == 4 and not presented:
         return await _principal(ctx, view)
-    if shown in (["identity", "signature"], ["pkcs7"]) and not signed:
+    if presented in (["identity", "signature"], ["pkcs7"]) and not signed:
         return await _instance(ctx, view)
     raise InvalidArgument(
         "for an IAM login, send iam_http_request_method, iam_request_url, iam_request_body and"
@@ -165,7 +165,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
         if principals.needs_path(who, role.bound_iam_principal_arn) and principal.user_id not in role.bound_ids:
             arn, _ = await ctx.compute(api.principal, await configuration.access(view, "iam", who.account), who)
     _check_principal(role, arn, principal.user_id)
-    said = {
+    attributes = {
         "role": name,
         "role_id": role.role_id,
         "auth_type": "iam",
@@ -178,24 +178,24 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
         inferred = await _fetch_running_instance(
             ctx, view, role, who.session, role.inferred_aws_region, principal.account
         )
-        said |= {"instance_id": inferred.id, "ami_id": inferred.image, "region": role.inferred_aws_region}
-    _check_bound(role, said, ("bound_account_id",))
+        attributes |= {"instance_id": inferred.id, "ami_id": inferred.image, "region": role.inferred_aws_region}
+    _check_bound(role, attributes, ("bound_account_id",))
     aliases = {
         "role_id": role.role_id,
         "unique_id": principal.user_id,
         "canonical_arn": who.canonical,
         "full_arn": principal.arn,
     }
-    shown = f"{who.name}/{who.session}" if who.session else who.name
+    presented = f"{who.name}/{who.session}" if who.session else who.name
     identity = await IDENTITY.load(view)
-    return _login_of(role, aliases[identity.iam_alias], shown, said, identity.iam_metadata)
+    return _login_of(role, aliases[identity.iam_alias], presented, attributes, identity.iam_metadata)
 
 
 async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
     document = documents.verify_document(ctx.data, await configuration.certificates(view))
     name = (ctx.data["role"] or document.image_id).lower()
     role = await _role(ctx, view, name, "ec2")
-    said = {
+    attributes = {
         "role": name,
         "role_id": role.role_id,
         "auth_type": "ec2",
@@ -204,13 +204,13 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
         "ami_id": document.image_id,
         "instance_id": document.instance_id,
     }
-    _check_bound(role, said, ("bound_account_id", "bound_region"))
+    _check_bound(role, attributes, ("bound_account_id", "bound_region"))
     instance = await _fetch_running_instance(
         ctx, view, role, document.instance_id, document.region, document.account_id
     )
     tag = instance.tags.get(role.role_tag, "")
     role = await role_tags.apply_role_tag(view, role, document.instance_id, tag)
-    lives_s = max(role.params.token_max_ttl, ctx.mount_max_ttl_s or ctx.longest_ttl_s)
+    lifetime_s = max(role.params.token_max_ttl, ctx.mount_max_ttl_s or ctx.longest_ttl_s)
     nonce = await instances.admit(
         view,
         document,
@@ -219,26 +219,26 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
         ctx.now,
         once=role.disallow_reauthentication,
         moves=role.allow_instance_migration,
-        lives_s=lives_s,
+        lifetime_s=lifetime_s,
         random_bytes=ctx.random_bytes,
     )
     aliases = {"role_id": role.role_id, "instance_id": document.instance_id, "image_id": document.image_id}
     identity = await IDENTITY.load(view)
-    told = said | ({"nonce": nonce} if nonce else {})
+    told = attributes | ({"nonce": nonce} if nonce else {})
     login = _login_of(role, aliases[identity.ec2_alias], document.instance_id, told, identity.ec2_metadata)
     return msgspec.structs.replace(login, known={_TAG: tag} if tag else {})
 
 
-def _login_of(role: Role, alias: str, shown: str, said: Mapping[str, str], kept: Sequence[str]) -> Login:
+def _login_of(role: Role, alias: str, presented: str, attributes: Mapping[str, str], kept: Sequence[str]) -> Login:
     """Build the login. kept: the alias metadata keys, which for an inferred instance differ from the token's."""
     inferred = {
         "inferred_entity_type": role.inferred_entity_type,
-        "inferred_entity_id": said.get("instance_id", ""),
+        "inferred_entity_id": attributes.get("instance_id", ""),
         "inferred_aws_region": role.inferred_aws_region,
     }
-    known = {**(inferred if role.inferred_entity_type else {}), **said}
+    known = {**(inferred if role.inferred_entity_type else {}), **attributes}
     alias_metadata = {name: known[name] for name in kept if name in known}
-    return role.params.login(alias, display_name=shown, metadata=said, alias_metadata=alias_metadata)
+    return role.params.login(alias, display_name=presented, metadata=attributes, alias_metadata=alias_metadata)
 
 
 async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
@@ -264,8 +264,13 @@ async def _fetch_running_instance(
     instance: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
     if instance.account != account:  # the caller chooses the session name when it assumes a role
         raise LoginRejected(f"the instance belongs to account {instance.account}, but the caller to account {account}")
-    said = {"instance_id": instance.id, "ami_id": instance.image, "vpc_id": instance.vpc, "subnet_id": instance.subnet}
-    _check_bound(role, said, ("bound_ec2_instance_id", "bound_ami_id", "bound_vpc_id", "bound_subnet_id"))
+    attributes = {
+        "instance_id": instance.id,
+        "ami_id": instance.image,
+        "vpc_id": instance.vpc,
+        "subnet_id": instance.subnet,
+    }
+    _check_bound(role, attributes, ("bound_ec2_instance_id", "bound_ami_id", "bound_vpc_id", "bound_subnet_id"))
     if role.bound_iam_instance_profile_arn and not principals.matches_any_pattern(
         instance.profile, role.bound_iam_instance_profile_arn
     ):
@@ -291,9 +296,9 @@ def _check_principal(role: Role, arn: str, user_id: str) -> None:
         raise LoginRejected("the principal does not match bound_iam_principal_arn")
 
 
-def _check_bound(role: Role, said: Mapping[str, str], members: Sequence[str]) -> None:
+def _check_bound(role: Role, attributes: Mapping[str, str], members: Sequence[str]) -> None:
     for member in members:
-        allowed, value = getattr(role, member), said.get(_SAID_AS.get(member, member.removeprefix("bound_")))
+        allowed, value = getattr(role, member), attributes.get(_SAID_AS.get(member, member.removeprefix("bound_")))
         if allowed and value not in allowed:
             raise LoginRejected(f"the identity does not match {member}")
 

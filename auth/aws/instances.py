@@ -75,12 +75,12 @@ async def admit(
     view: StorageView,
     document: Document,
     role: str,
-    given: str | None,
+    value: str | None,
     now: datetime,
     *,
     once: bool,
     moves: bool,
-    lives_s: int,
+    lifetime_s: int,
     random_bytes: Callable[[int], bytes],
 ) -> str:
     """Record an instance's login, and return the nonce if one was generated. Raises Refused.
@@ -88,7 +88,7 @@ async def admit(
     given: the client's nonce, "" to disallow reauthentication, or None to generate a nonce.
     once: whether the role disallows reauthentication. moves: whether a restarted instance may log in without its nonce.
     """
-    before, nonce = await load_instance_entry(view, document.instance_id), given or ""
+    before, nonce = await load_instance_entry(view, document.instance_id), value or ""
     if before is not None:
         if before.closed:
             raise LoginRejected(
@@ -99,16 +99,16 @@ async def admit(
             raise LoginRejected("the instance has already logged in with another nonce: see identity-accesslist")
         if _time(document.pending_time) < _time(before.pending_time):
             raise LoginRejected("the identity document is older than that of the last login")
-    new_nonce = random_bytes(16).hex() if given is None else ""
+    new_nonce = random_bytes(16).hex() if value is None else ""
     at = int(now.timestamp())
     seen = Seen(
         role=role,
         nonce=_hash(new_nonce or nonce),
         pending_time=document.pending_time,
         updated=at,
-        ends=at + lives_s,
+        ends=at + lifetime_s,
         created=at if before is None else before.created,
-        closed=once or given == "",
+        closed=once or value == "",
     )
     view.put(f"instances/{document.instance_id}", msgspec.msgpack.encode(seen))
     return "" if seen.closed else new_nonce
@@ -146,9 +146,9 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if seen is None:
         raise NotFound("the instance is not in the identity access list")
     times = {"creation_time": seen.created, "last_updated_time": seen.updated, "expiration_time": seen.ends}
-    shown = {name: rfc3339(datetime.fromtimestamp(at, UTC)) for name, at in times.items()}
+    presented = {name: rfc3339(datetime.fromtimestamp(at, UTC)) for name, at in times.items()}
     said = {"role": seen.role, "pending_time": seen.pending_time, "disallow_reauthentication": seen.closed}
-    return Response(data={**said, **shown})
+    return Response(data={**said, **presented})
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:

@@ -77,7 +77,7 @@ def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collec
         raise LoginRejected("the signed request is malformed") from None
     if data["iam_http_request_method"].upper() != "POST" or url.path not in ("", "/") or url.query or url.fragment:
         raise LoginRejected("the signed request is not a POST of / without a query")
-    if not _asks_who(body):
+    if not _is_get_caller_identity(body):
         raise LoginRejected("the signed request is not a plain GetCallerIdentity call")
     own = urlsplit(endpoint).netloc.lower()
     host = headers.get("host", url.netloc).lower()
@@ -103,8 +103,8 @@ def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collec
 def caller_identity(endpoint: str, request: Signed) -> Principal | None:
     """Forward a request to STS and return the signer, or None if STS rejects it. Blocks. Raises Unavailable."""
     headers = (("Host", request.host), *request.headers)
-    answer = fetch("AWS STS", endpoint, "", request.body, headers, (400, 401, 403))
-    said = dict(_SAID.findall((answer or b"").decode("utf-8", "replace")))
+    response = fetch("AWS STS", endpoint, "", request.body, headers, (400, 401, 403))
+    said = dict(_SAID.findall((response or b"").decode("utf-8", "replace")))
     if not {"Arn", "UserId", "Account"} <= said.keys():
         return None
     return Principal(said["Arn"], said["UserId"].partition(":")[0], said["Account"])
@@ -130,7 +130,7 @@ def _headers(given: Any) -> Mapping[str, str]:
     return headers
 
 
-def _asks_who(body: bytes) -> bool:
+def _is_get_caller_identity(body: bytes) -> bool:
     said = parse_qs(body.decode("ascii", "replace"), keep_blank_values=True)
     version = "".join(said.get("Version", [""]))
     return (

@@ -127,15 +127,15 @@ def pem_of(certificate: x509.Certificate) -> str:
 
 
 def chain_to(
-    trusted: Sequence[x509.Certificate], shown: ClientCertificate, now: datetime
+    trusted: Sequence[x509.Certificate], presented: ClientCertificate, now: datetime
 ) -> Sequence[x509.Certificate]:
     """Verify a client certificate and return its chain up to the role's certificate. Raises Refused."""
-    own = shown.certificate
+    own = presented.certificate
     ended = not own.not_valid_before_utc <= now <= own.not_valid_after_utc
     try:
         if is_authority(trusted[0]):
-            return _verify_chain(trusted, shown, now)
-        above = [candidate for candidate in (*trusted[1:], *shown.others) if candidate.subject == own.issuer]
+            return _verify_chain(trusted, presented, now)
+        above = [candidate for candidate in (*trusted[1:], *presented.others) if candidate.subject == own.issuer]
     except verification.VerificationError:
         why = (
             "the certificate has expired or is not valid yet"
@@ -175,49 +175,49 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
 
 
 def _verify_chain(
-    trusted: Sequence[x509.Certificate], shown: ClientCertificate, now: datetime
+    trusted: Sequence[x509.Certificate], presented: ClientCertificate, now: datetime
 ) -> Sequence[x509.Certificate]:
-    issuers = {certificate.issuer.public_bytes() for certificate in (shown.certificate, *shown.others)}
+    issuers = {certificate.issuer.public_bytes() for certificate in (presented.certificate, *presented.others)}
     if not any(
         certificate.subject.public_bytes() in issuers for certificate in trusted
     ):  # avoids needless signature checks
         raise LoginRejected("the certificate does not chain to a CA of the role")
     policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(8)
     policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
-    return policy.build_client_verifier().verify(shown.certificate, shown.others).chain
+    return policy.build_client_verifier().verify(presented.certificate, presented.others).chain
 
 
-def check(role: Role, shown: ClientCertificate) -> None:
+def check(role: Role, presented: ClientCertificate) -> None:
     """Raise Refused unless the certificate has the names and extensions that the role requires."""
-    every = (shown.common_name, *shown.dns, *shown.emails)
+    every = (presented.common_name, *presented.dns, *presented.emails)
     for member, names in (
         ("allowed_names", every),
-        ("allowed_common_names", (shown.common_name,)),
-        ("allowed_dns_sans", shown.dns),
-        ("allowed_email_sans", shown.emails),
-        ("allowed_uri_sans", shown.uris),
-        ("allowed_organizational_units", shown.units),
-        ("allowed_organizations", shown.organizations),
+        ("allowed_common_names", (presented.common_name,)),
+        ("allowed_dns_sans", presented.dns),
+        ("allowed_email_sans", presented.emails),
+        ("allowed_uri_sans", presented.uris),
+        ("allowed_organizational_units", presented.units),
+        ("allowed_organizations", presented.organizations),
     ):
         allowed = getattr(role, member)
         if allowed and not any(matches(pattern, name) for pattern in allowed for name in names if name):
             raise LoginRejected(f"the certificate does not match {member}")
     for wanted in role.required_extensions:
         oid, _, pattern = wanted.partition(":")
-        value = shown.text_of(oid)
+        value = presented.text_of(oid)
         if value is None or not matches(pattern, value):
             raise LoginRejected(f"the extension {oid} does not match required_extensions")
 
 
-def metadata(role: Role, name: str, shown: ClientCertificate) -> Mapping[str, str]:
+def metadata(role: Role, name: str, presented: ClientCertificate) -> Mapping[str, str]:
     """Return the token metadata. name: the role's name."""
-    extensions = {oid.replace(".", "-"): shown.text_of(oid) for oid in role.allowed_metadata_extensions}
+    extensions = {oid.replace(".", "-"): presented.text_of(oid) for oid in role.allowed_metadata_extensions}
     return {
         "cert_name": name,
-        "common_name": shown.name,
-        "serial_number": str(shown.certificate.serial_number),
-        "subject_key_id": shown.key_id.hex(":"),
-        "authority_key_id": shown.authority_key_id.hex(":"),
+        "common_name": presented.name,
+        "serial_number": str(presented.certificate.serial_number),
+        "subject_key_id": presented.key_id.hex(":"),
+        "authority_key_id": presented.authority_key_id.hex(":"),
         **{key: value for key, value in extensions.items() if value is not None},
     }
 

@@ -107,7 +107,7 @@ def _decode_crl_metadata(record: bytes | None) -> CrlMetadata | None:
 
 
 class _Lists(Records[CrlMetadata]):
-    async def made(
+    async def build_record(
         self,
         ctx: HandlerContext,
         view: StorageView,
@@ -121,7 +121,7 @@ class _Lists(Records[CrlMetadata]):
         _put(view, self.named(ctx), parsed_crl, listed)
         return listed, ()
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
         crl = x509.load_der_x509_crl(await view.get(f"revoked/{self.named(ctx)}") or b"")
         ends = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": ends} if record.url else None

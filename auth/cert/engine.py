@@ -125,12 +125,14 @@ class CertMethod:
             return None
         if not config.disable_binding:
             try:
-                shown = _client_certificate(ctx)
-                await _check(ctx, view, role, shown)
+                presented = _client_certificate(ctx)
+                await _check(ctx, view, role, presented)
             except LoginRejected:
-                shown = None
+                presented = None
             same = ("common_name", "authority_key_id")
-            if shown is None or any(bindings.metadata(role, name, shown)[key] != metadata.get(key) for key in same):
+            if presented is None or any(
+                bindings.metadata(role, name, presented)[key] != metadata.get(key) for key in same
+            ):
                 raise FailedPrecondition(
                     "renewal requires the client certificate that was used to log in, but it is missing,"
                     " different or no longer accepted by the role: log in again"
@@ -161,14 +163,14 @@ def _client_certificate(ctx: HandlerContext) -> ClientCertificate:
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    shown, wanted = _client_certificate(ctx), ctx.data["name"].lower()
+    presented, wanted = _client_certificate(ctx), ctx.data["name"].lower()
     problem = "the role does not exist" if wanted else "no roles exist"
     for name in (wanted,) if wanted else await _ROLES.names(view, TRIED_MAX):
         role = await _ROLES.load(view, name)
         if role is None:
             continue
         try:
-            await _check(ctx, view, role, shown)
+            await _check(ctx, view, role, presented)
         except Revoked:
             raise
         except LoginRejected as refused:
@@ -178,22 +180,22 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
                 else f"no role accepts the certificate; the last role tried, {name}, rejected it: {refused}"
             )
             continue
-        said = bindings.metadata(role, name, shown)
+        said = bindings.metadata(role, name, presented)
         kept = (await _SETTINGS.load(view)).enable_identity_alias_metadata
         return role.params.login(
-            shown.name, display_name=role.display_name or name, metadata=said, alias_metadata=said if kept else {}
+            presented.name, display_name=role.display_name or name, metadata=said, alias_metadata=said if kept else {}
         )
     raise LoginRejected(problem)
 
 
-async def _check(ctx: HandlerContext, view: StorageView, role: Role, shown: ClientCertificate) -> None:
+async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: ClientCertificate) -> None:
     """Raise Refused unless the role accepts the client's address and certificate, and the certificate is not
     revoked."""
     check_network(ctx, role.params)
-    bindings.check(role, shown)
+    bindings.check(role, presented)
     anchors = bindings.read(role.certificate, "certificate")
-    chain = tuple(bindings.chain_to(anchors, shown, ctx.now))
-    await lists.check(view, bindings.complete_chain(chain, (*anchors, *shown.others)), ctx.now)
+    chain = tuple(bindings.chain_to(anchors, presented, ctx.now))
+    await lists.check(view, bindings.complete_chain(chain, (*anchors, *presented.others)), ctx.now)
     if role.ocsp_enabled:
         if len(chain) < 2:
             raise LoginRejected("OCSP needs the certificate's CA: add it to the role's certificate")
@@ -243,7 +245,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     return Config(**{name: ctx.data[name] for name in _CONFIG})
 
 
-def _settings_shown(config: Config) -> dict[str, Any]:
+def _config_fields(config: Config) -> dict[str, Any]:
     return {name: getattr(config, name) for name in _CONFIG}
 
 
@@ -251,9 +253,9 @@ _SETTINGS = Settings(
     Config,
     _CONFIG,
     _config_from_request,
-    _settings_shown,
+    _config_fields,
     help="Configure the settings that apply to all roles.",
     default=Config(),
-    stays=_settings_shown,
+    stays=_config_fields,
 )
 _ROLES = Roles(Role, ROLE, _check_role, path="certs")

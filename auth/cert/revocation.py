@@ -181,11 +181,11 @@ def _is_good(
     headers = (("Content-Type", "application/ocsp-request"),)
     encoded = fetch(_WHO_ANSWERS, server, "", ocsp_request.public_bytes(Encoding.DER), headers) or b""
     try:
-        answer = ocsp.load_der_ocsp_response(encoded)
-        if answer.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
-            raise Unavailable(f"{_WHO_ANSWERS} returned the error {answer.response_status.name}")
-        _check_signature(answer, issuer, trusted, now)
-        for single_response in answer.responses:
+        response = ocsp.load_der_ocsp_response(encoded)
+        if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
+            raise Unavailable(f"{_WHO_ANSWERS} returned the error {response.response_status.name}")
+        _check_signature(response, issuer, trusted, now)
+        for single_response in response.responses:
             if single_response.serial_number != certificate.serial_number:
                 continue
             about = (
@@ -205,20 +205,20 @@ def _is_good(
 
 
 def _check_signature(
-    answer: ocsp.OCSPResponse, issuer: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime
+    response: ocsp.OCSPResponse, issuer: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime
 ) -> None:
     """Raise Unavailable unless the CA, a trusted responder or a delegated responder signed the response."""
-    charged = [responder for responder in answer.certificates if _may_answer(responder, issuer, now)]
+    charged = [responder for responder in response.certificates if _is_authorized_responder(responder, issuer, now)]
     for signer in (issuer, *trusted, *charged):
         try:
-            _verify(signer.public_key(), answer)
+            _verify(signer.public_key(), response)
         except (InvalidSignature, TypeError):
             continue
         return
     raise Unavailable(f"the response of {_WHO_ANSWERS} is not signed by the CA or an authorized responder")
 
 
-def _may_answer(one: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:
+def _is_authorized_responder(one: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:
     try:
         usage = one.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
         one.verify_directly_issued_by(issuer)
@@ -227,9 +227,9 @@ def _may_answer(one: x509.Certificate, issuer: x509.Certificate, now: datetime) 
     return ExtendedKeyUsageOID.OCSP_SIGNING in usage and one.not_valid_before_utc <= now <= one.not_valid_after_utc
 
 
-def _verify(key: object, answer: ocsp.OCSPResponse) -> None:
+def _verify(key: object, response: ocsp.OCSPResponse) -> None:
     """Verify a response's signature. Raises InvalidSignature, or TypeError for an unsupported key type."""
-    signature, said, algorithm = answer.signature, answer.tbs_response_bytes, answer.signature_hash_algorithm
+    signature, said, algorithm = response.signature, response.tbs_response_bytes, response.signature_hash_algorithm
     if isinstance(key, ed25519.Ed25519PublicKey | ed448.Ed448PublicKey):
         key.verify(signature, said)
     elif isinstance(key, rsa.RSAPublicKey) and algorithm is not None:

@@ -91,9 +91,9 @@ def fetch_json(
     says otherwise.
     """
     sent = {"Accept": "application/json", **({"Content-Type": "application/json"} if body else {}), **dict(headers)}
-    answer = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told)
+    response = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told)
     try:
-        document = {} if answer is None else json.loads(answer)
+        document = {} if response is None else json.loads(response)
     except (ValueError, RecursionError):
         raise Unavailable(f"{who} returned a response that is not JSON") from None
     if not isinstance(document, dict):

@@ -89,25 +89,25 @@ def check(role: Role, claims: Mapping[str, Any], issuer: str, now: datetime) -> 
     return check_bound(role, {name: _claim_strings(claim(claims, name)) for name in names}, issuer)
 
 
-def check_bound(role: Role, said: MatchedClaims, issuer: str) -> MatchedClaims:
+def check_bound(role: Role, claims: MatchedClaims, issuer: str) -> MatchedClaims:
     """Validate only the bound claims. Renewal calls this with the values recorded at login."""
-    if issuer and said["iss"] != [issuer]:
+    if issuer and claims["iss"] != [issuer]:
         raise LoginRejected("the iss claim does not match bound_issuer")
-    if role.bound_subject and said["sub"] != [role.bound_subject]:
+    if role.bound_subject and claims["sub"] != [role.bound_subject]:
         raise LoginRejected("the sub claim does not match bound_subject")
     fitting = {
-        "iss": said["iss"],
-        "sub": said["sub"],
-        "aud": [value for value in said["aud"] if value in role.bound_audiences],
+        "iss": claims["iss"],
+        "sub": claims["sub"],
+        "aud": [value for value in claims["aud"] if value in role.bound_audiences],
     }
     if role.bound_audiences and not fitting["aud"]:
         raise LoginRejected("the aud claim matches none of bound_audiences")
-    if said["aud"] and not role.bound_audiences:
+    if claims["aud"] and not role.bound_audiences:
         raise LoginRejected("the JWT has an aud claim, but the role has no bound_audiences")
     fits = matches if role.bound_claims_type == "glob" else str.__eq__
     for name, wanted in role.bound_claims.items():
         allowed = _claim_strings(wanted)
-        matching = [text for text in said.get(name, ()) if any(fits(value, text) for value in allowed)]
+        matching = [text for text in claims.get(name, ()) if any(fits(value, text) for value in allowed)]
         if not matching:
             raise LoginRejected(f"the claim {name} does not match bound_claims")
         fitting.setdefault(name, matching)

@@ -67,13 +67,18 @@ class Entries(Records[Entry]):
     def __init__(self, kind: str, members: Mapping[str, Field], about: str, *, path: str = "") -> None:
         super().__init__(Entry, kind, members, at=path or kind, one=kind.removesuffix("s"), many=kind, about=about)
 
-    async def made(self, ctx: HandlerContext, view: StorageView, before: Entry | None) -> RecordWithWarnings[Entry]:  # noqa: ARG002
+    async def build_record(
+        self,
+        ctx: HandlerContext,
+        view: StorageView,  # noqa: ARG002
+        before: Entry | None,  # noqa: ARG002
+    ) -> RecordWithWarnings[Entry]:
         fields = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
         if "root" in fields["policies"]:
             raise InvalidArgument("an auth method cannot grant the root policy", field=next(iter(self.members)))
         return Entry(policies=fields["policies"], groups=tuple(group.lower() for group in fields.get("groups", ()))), ()
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
         if "value" in self.members:
             return {"key": ctx.fields["name"], "value": ",".join(record.policies)}
         groups = (

@@ -67,11 +67,11 @@ class Records(ABC, Generic[T]):
         self._count_max, self._asks_outside = count_max, asks_outside
 
     @abstractmethod
-    async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
+    async def build_record(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
         """Build the record that a write requests, given the existing record. Raises InvalidArgument."""
 
     @abstractmethod
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:
         """Return the response fields of a record, without secrets."""
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: T) -> None:
@@ -136,7 +136,7 @@ class Records(ABC, Generic[T]):
         return Response(data={"keys": names}, warnings=warnings)
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return Response(data=await self.shown(ctx, view, await self.known(ctx, view)))
+        return Response(data=await self.to_response(ctx, view, await self.known(ctx, view)))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = self.named(ctx)
@@ -146,7 +146,7 @@ class Records(ABC, Generic[T]):
         full = before is None and self._count_max and len(await view.list(self.folder, limit=self._count_max))
         if full and full >= self._count_max:
             raise FailedPrecondition(f"the limit of {self._count_max} {self._many} is reached: delete one first")
-        record, warnings = await self.made(ctx, view, before)
+        record, warnings = await self.build_record(ctx, view, before)
         self.put(view, name, record)
         return Response(warnings=tuple(warnings))
 

@@ -24,12 +24,12 @@ class LoginRejected(Exception):
     """A login is rejected. The message gives operators the reason, and quotes no secret and no client input."""
 
 
-def login_handler(told: str, recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
+def login_handler(told: str, authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
     """Create a login handler. recognise: authenticates the client or raises Refused. told: the generic error."""
 
     async def handle(ctx: HandlerContext, view: StorageView) -> Response:
         try:
-            return Response(login=await recognise(ctx, view))
+            return Response(login=await authenticate(ctx, view))
         except LoginRejected as refused:
             raise LoginRefused(told, why=str(refused)) from None
 
@@ -38,7 +38,7 @@ def login_handler(told: str, recognise: Callable[[HandlerContext, StorageView], 
 
 def login_path(
     told: str,
-    recognise: Callable[[HandlerContext, StorageView], Awaitable[Login]],
+    authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]],
     members: Mapping[str, Field],
     help_: str,
 ) -> PathSpec:
@@ -48,7 +48,7 @@ def login_path(
     recorded in storage, so a concurrent second login conflicts and is evaluated again.
     """
     login = OperationSpec(
-        login_handler(told, recognise), "Log in and receive a token.", members, in_turn=False, asks_outside=True
+        login_handler(told, authenticate), "Log in and receive a token.", members, in_turn=False, asks_outside=True
     )
     return PathSpec("login", {Operation.UPDATE: login}, help_, unauthenticated=True)
 

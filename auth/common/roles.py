@@ -67,7 +67,7 @@ class Roles(Records[T]):
         )
         self._own, self._check, self._finish = members, check, finish
 
-    async def made(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
+    async def build_record(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
         role, updates = (
             before or self.kind(),
             {name: ctx.data[name] for name in self._own if ctx.data[name] is not None},
@@ -76,12 +76,12 @@ class Roles(Records[T]):
         warnings = self._check(role)
         return role if self._finish is None else await self._finish(ctx, view, role), warnings
 
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:  # noqa: ARG002
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:  # noqa: ARG002
         own = {name: getattr(record, name) for name in self._own}
         if hasattr(record, "role_id"):  # used as the entity alias
             own["role_id"] = record.role_id
-        shown = {name: list(value) if isinstance(value, tuple) else value for name, value in own.items()}
-        return {**shown, **record.params.shown()}
+        presented = {name: list(value) if isinstance(value, tuple) else value for name, value in own.items()}
+        return {**presented, **record.params.to_response()}
 
     async def admitting(self, ctx: HandlerContext, view: StorageView, name: str) -> T:
         """Load the role for a login. Raises Refused if it does not exist or excludes the client's address."""

@@ -174,10 +174,10 @@ async def _verify_claims(
     For a self-signed JWT, keys are fetched only if the role names the service account explicitly.
     """
     try:
-        shown = jwt.decode(token, options={"verify_signature": False})
+        presented = jwt.decode(token, options={"verify_signature": False})
     except jwt.PyJWTError:
         raise LoginRejected("the JWT is malformed") from None
-    if shown.get("iss") in ISSUERS:
+    if presented.get("iss") in ISSUERS:
         keys = key_source.Config(jwks_url=f"{config.api}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
         said = await key_source.verified_claims(ctx, view, keys, token, kept="google")
         return said, _of_google(said)
@@ -185,15 +185,15 @@ async def _verify_claims(
         (
             bound_account
             for bound_account in role.bound_service_accounts
-            if bound_account == shown.get("sub") and bound_account != "*"
+            if bound_account == presented.get("sub") and bound_account != "*"
         ),
         "",
     )
     if role.type != "iam" or not account:
         raise LoginRejected("the JWT is self-signed, and bound_service_accounts does not name its service account")
-    place = f"{config.api}/service_accounts/v1/jwk/{quote(account, safe='@')}"
+    url = f"{config.api}/service_accounts/v1/jwk/{quote(account, safe='@')}"
     said = await key_source.verified_claims(
-        ctx, view, key_source.Config(jwks_url=place, algorithms=("RS256",)), token, kept=f"accounts/{account}"
+        ctx, view, key_source.Config(jwks_url=url, algorithms=("RS256",)), token, kept=f"accounts/{account}"
     )
     expires = said.get("exp")
     if not isinstance(expires, int | float) or expires > ctx.now.timestamp() + role.max_jwt_exp + claims.SKEW_S:
@@ -206,11 +206,11 @@ async def _verify_claims(
     }
 
 
-def _of_google(said: Mapping[str, Any]) -> Mapping[str, str]:
+def _of_google(claims: Mapping[str, Any]) -> Mapping[str, str]:
     """Return the service account, and the instance if any, that a Google-signed JWT identifies."""
-    email = str(said.get("email", "")) if said.get("email_verified") is True else ""
-    metadata = {"service_account_id": str(said.get("sub", "")), "service_account_email": email}
-    google = said.get("google")
+    email = str(claims.get("email", "")) if claims.get("email_verified") is True else ""
+    metadata = {"service_account_id": str(claims.get("sub", "")), "service_account_email": email}
+    google = claims.get("google")
     instance = google.get("compute_engine") if isinstance(google, dict) else None
     if isinstance(instance, dict) and instance.get("instance_id"):
         names = ("instance_id", "instance_name", "project_id", "project_number", "zone")
@@ -224,9 +224,9 @@ def _project(address: str) -> str:
     return domain.removesuffix(_DOMAIN) if domain.endswith(_DOMAIN) else ""
 
 
-def _audiences(said: Mapping[str, Any], role: str) -> tuple[str, ...]:
+def _audiences(claims: Mapping[str, Any], role: str) -> tuple[str, ...]:
     """Return the accepted audiences for a role: vault/ROLE, with any URL prefix that the JWT uses."""
-    claim = said.get("aud")
+    claim = claims.get("aud")
     listed = claim if isinstance(claim, list) else [claim]
     wanted = f"vault/{role}"
     return tuple(
@@ -263,11 +263,11 @@ async def _check_instance(
         )
     asking = await view.parsed("config", key_source.ProviderThrottles)
     token = await asking.provider(ctx, gcp_instances.access_token, config.credentials, ctx.now)
-    shown = gcp_instances.InstanceRef(
+    presented = gcp_instances.InstanceRef(
         *(metadata[name] for name in ("project_id", "zone", "instance_name", "instance_id"))
     )
     wanted = role.bound_labels, role.bound_instance_groups
-    await ctx.compute(gcp_instances.check, config.compute, token, shown, *wanted)
+    await ctx.compute(gcp_instances.check, config.compute, token, presented, *wanted)
 
 
 def _check_role(role: Role) -> Sequence[str]:
@@ -340,10 +340,10 @@ _SETTINGS = Settings(
 
 
 class _Roles(Roles[Role]):
-    async def shown(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
         """Return the response fields. bound_labels is an object, as in Vault."""
         labels = dict(label.split(":", 1) for label in record.bound_labels)
-        return {**await super().shown(ctx, view, record), "bound_labels": labels}
+        return {**await super().to_response(ctx, view, record), "bound_labels": labels}
 
 
 _ROLES = _Roles(Role, _ROLE, _check_role, plural="roles", finish=_finish)

@@ -77,16 +77,16 @@ class InstanceRef(NamedTuple):
     id: str
 
 
-def check(compute: str, token: str, shown: InstanceRef, labels: Sequence[str], groups: Sequence[str]) -> None:
+def check(compute: str, token: str, presented: InstanceRef, labels: Sequence[str], groups: Sequence[str]) -> None:
     """Raise Refused unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
 
     compute: the base URL of the API. Raises Unavailable.
     """
-    project = f"{compute}/compute/v1/projects/{quote(shown.project, safe=':')}"
-    zone, name = quote(shown.zone, safe=""), quote(shown.name, safe="")
+    project = f"{compute}/compute/v1/projects/{quote(presented.project, safe=':')}"
+    zone, name = quote(presented.zone, safe=""), quote(presented.name, safe="")
     headers = (("Authorization", f"Bearer {token}"),)
     description = fetch_json(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
-    if str(description.get("id", "")) != shown.id:  # the name may have been reused
+    if str(description.get("id", "")) != presented.id:  # the name may have been reused
         raise LoginRejected("the instance does not exist in Google Cloud")
     has = {f"{key}:{value}" for key, value in (description.get("labels") or {}).items()}
     if missing := [label for label in labels if label not in has]:
@@ -94,7 +94,7 @@ def check(compute: str, token: str, shown: InstanceRef, labels: Sequence[str], g
     own = str(description.get("selfLink", ""))
     places = (f"zones/{zone}", f"regions/{zone.rpartition('-')[0]}")
     if groups and not any(
-        own in _members(f"{project}/{place}", group, own, headers) for group in groups for place in places
+        own in _members(f"{project}/{url}", group, own, headers) for group in groups for url in places
     ):
         raise LoginRejected("the instance is in none of bound_instance_groups")
 

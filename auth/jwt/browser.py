@@ -93,8 +93,8 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         "code_challenge": challenge.decode(),
         "code_challenge_method": "S256",
     }
-    place = check_url(str(discovery.get("authorization_endpoint", "")), "oidc_discovery_url")
-    return f"{place}{'&' if split(place, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
+    url = check_url(str(discovery.get("authorization_endpoint", "")), "oidc_discovery_url")
+    return f"{url}{'&' if split(url, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
 
 
 def scopes(role: Role) -> str:
@@ -133,21 +133,21 @@ async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, 
         "code_verifier": state.verifier,
         "client_id": config.client_id,
     }
-    place = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
-    check_url(place, "oidc_discovery_url")
-    id_token = (await ctx.compute(post_form, place, config, tuple(body.items()))).get("id_token")
+    url = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
+    check_url(url, "oidc_discovery_url")
+    id_token = (await ctx.compute(post_form, url, config, tuple(body.items()))).get("id_token")
     if not isinstance(id_token, str):
         raise LoginRejected("the provider returned no ID token for the authorization code")
     return id_token
 
 
-def post_form(place: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:
+def post_form(url: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:
     """POST a form to the provider and return the response, even an OAuth error. Blocks. Raises Unavailable."""
     headers = [("Content-Type", "application/x-www-form-urlencoded")]
     if config.client_secret:
-        shown = urlencode({config.client_id: config.client_secret}).replace("=", ":", 1)
-        headers.append(("Authorization", f"Basic {base64.b64encode(shown.encode()).decode()}"))
-    return fetch_json("the OIDC provider", place, config.ca_pem, urlencode(body), headers, refusals=(400,), told=True)
+        presented = urlencode({config.client_id: config.client_secret}).replace("=", ":", 1)
+        headers.append(("Authorization", f"Basic {base64.b64encode(presented.encode()).decode()}"))
+    return fetch_json("the OIDC provider", url, config.ca_pem, urlencode(body), headers, refusals=(400,), told=True)
 
 
 def _same(wanted: str, allowed: str) -> bool:

@@ -42,7 +42,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     try:
         ends = int(ctx.now.timestamp()) + int(response["expires_in"])
         state = State(client_nonce=ctx.data["client_nonce"], expires=ends, role=name, code=str(response["device_code"]))
-        shown = (
+        presented = (
             str(response.get("verification_uri_complete") or response["verification_uri"]),
             str(response["user_code"]),
         )
@@ -51,9 +51,9 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         raise Unavailable(
             "the provider returned no device code: check that it allows the device flow for this client"
         ) from None
-    url = check_url(shown[0], "oidc_discovery_url")
+    url = check_url(presented[0], "oidc_discovery_url")
     sealed = browser.sealed(ctx, config, state)
-    return {"auth_url": url, "user_code": shown[1], "poll_interval": str(every_s), "state": sealed}
+    return {"auth_url": url, "user_code": presented[1], "poll_interval": str(every_s), "state": sealed}
 
 
 async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[str, str]:
@@ -62,9 +62,9 @@ async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config)
     Raises FailedPrecondition while authorization is pending, Refused or Unavailable.
     """
     state = browser.opened(ctx, config, State)
-    place = await _endpoint(ctx, view, config, "token_endpoint")
+    url = await _endpoint(ctx, view, config, "token_endpoint")
     body = (("grant_type", _GRANT), ("device_code", state.code), ("client_id", config.client_id))
-    response = await ctx.compute(browser.post_form, place, config, body)
+    response = await ctx.compute(browser.post_form, url, config, body)
     problem = response.get("error")
     if problem in ("authorization_pending", "slow_down"):
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
@@ -74,7 +74,7 @@ async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config)
 
 
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:
-    place = str((await key_source.fetch_discovery_document(ctx, view, config)).get(name, ""))
-    if not place:
+    url = str((await key_source.fetch_discovery_document(ctx, view, config)).get(name, ""))
+    if not url:
         raise Unavailable(f"the provider has no {name}, so it does not support the device flow")
-    return check_url(place, "oidc_discovery_url")
+    return check_url(url, "oidc_discovery_url")

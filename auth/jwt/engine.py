@@ -203,7 +203,7 @@ class OidcMethod(JwtMethod):
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
-    return await _recognised(ctx, view, config, _role_name(ctx.data["role"], config))
+    return await _authenticate(ctx, view, config, _role_name(ctx.data["role"], config))
 
 
 async def _begin(ctx: HandlerContext, view: StorageView) -> Response:
@@ -235,30 +235,30 @@ async def _returned(
     role = await _ROLES.load(view, name)
     if role is None or role.role_type != "oidc":
         raise LoginRejected("the OIDC role no longer exists")
-    said = await _verify_claims(ctx, view, config, token)
-    if str(said.get("iss", "")).rstrip("/") != config.discovery_url.rstrip("/"):
+    claims = await _verify_claims(ctx, view, config, token)
+    if str(claims.get("iss", "")).rstrip("/") != config.discovery_url.rstrip("/"):
         raise LoginRejected("the iss claim does not match oidc_discovery_url")
-    if nonce is not None and said.get("nonce") != nonce:
+    if nonce is not None and claims.get("nonce") != nonce:
         raise LoginRejected("the nonce claim does not match")
-    return _login_of(ctx, role, name, config, said)
+    return _login_of(ctx, role, name, config, claims)
 
 
 async def _explain(ctx: HandlerContext, view: StorageView) -> Response:
     try:
-        login = await _recognised(ctx, view, await _config(view), _ROLES.named(ctx))
+        login = await _authenticate(ctx, view, await _config(view), _ROLES.named(ctx))
     except LoginRejected as refused:
         return Response(data={"accepted": False, "reason": str(refused)})
     explanation = {"accepted": True, "reason": "", "user": login.alias, "groups": list(login.groups or ())}
     return Response(data={**explanation, "policies": list(login.policies)})
 
 
-def _role_name(given: str, config: Config) -> str:
-    if name := (given or config.default_role).lower():
+def _role_name(value: str, config: Config) -> str:
+    if name := (value or config.default_role).lower():
         return name
     raise InvalidArgument("role is missing: name a role, or set default_role in the configuration", field="role")
 
 
-async def _recognised(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> Login:
+async def _authenticate(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> Login:
     """Authenticate the request's JWT against a role. Raises Refused."""
     role = await _ROLES.load(view, name)
     if role is None:

@@ -88,8 +88,8 @@ class Server(Protocol):
     def pids(self) -> Sequence[int]:
         """Return the local process IDs of all nodes, or an empty sequence if they are unknown."""
 
-    def connect(self, count: int, at_once: int) -> list[Connection]:
-        """Open `count` connections to the leader, or more if `at_once` concurrent requests need more."""
+    def connect(self, count: int, concurrency: int) -> list[Connection]:
+        """Open `count` connections to the leader, or more if `concurrency` concurrent requests need more."""
 
     def connect_everywhere(self, count: int) -> list[Connection]:
         """Open connections spread over all nodes. Raises NotOffered if only one node serves requests."""

@@ -38,8 +38,8 @@ class GrpcCalls:
         expected = [sample_secrets.encoded(number) for number in numbers]
         gets = [kv_pb2.GetRequest(path=sample_secrets.path(number)) for number in numbers]
 
-        def wrong(answer: bytes) -> str:
-            results = kv_pb2.BatchGetResponse.FromString(answer[_PREFIX:]).results
+        def wrong(response: bytes) -> str:
+            results = kv_pb2.BatchGetResponse.FromString(response[_PREFIX:]).results
             if [result.secret.data for result in results] == expected:
                 return ""
             return next((f"in a batch: {result.error.reason}" for result in results if result.error.reason), WRONG)
@@ -69,8 +69,8 @@ class GrpcCalls:
             data=json.dumps({"batch_input": passwords(count)}).encode(),
         )
 
-        def wrong(answer: bytes) -> str:
-            return "" if answer.count(b'"vault:v1:') == count else WRONG
+        def wrong(response: bytes) -> str:
+            return "" if response.count(b'"vault:v1:') == count else WRONG
 
         return Call(_EXECUTE, self._headers, _framed(request), wrong, secrets=count)
 
@@ -79,7 +79,7 @@ class GrpcCalls:
 
     def watch(self, number: int) -> Call:
         request = kv_pb2.WatchRequest(paths=[sample_secrets.path(number)], heartbeat=Duration(seconds=60))
-        return Call(_KV + b"Watch", self._headers, _framed(request), lambda _answer: "", lasting=True)
+        return Call(_KV + b"Watch", self._headers, _framed(request), lambda _response: "", lasting=True)
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
         credentials = {"role_id": self._access.role_id, "secret_id": self._access.secret_id}
@@ -91,21 +91,21 @@ class GrpcCalls:
     def _page(self, folder: str, left: int, page_token: str) -> Call:
         """Return the request for one page, chained to the requests for the remaining pages."""
 
-        def wrong(answer: bytes) -> str:
-            page = kv_pb2.ListResponse.FromString(answer[_PREFIX:])
+        def wrong(response: bytes) -> str:
+            page = kv_pb2.ListResponse.FromString(response[_PREFIX:])
             right = 0 < len(page.keys) < left if page.next_page_token else len(page.keys) == left
             return "" if right else WRONG
 
-        def then(answer: bytes) -> Call | None:
-            page = kv_pb2.ListResponse.FromString(answer[_PREFIX:])
+        def then(response: bytes) -> Call | None:
+            page = kv_pb2.ListResponse.FromString(response[_PREFIX:])
             return self._page(folder, left - len(page.keys), page.next_page_token) if page.next_page_token else None
 
         request = kv_pb2.ListRequest(path=folder, page_token=page_token)
         return Call(_KV + b"List", self._headers, _framed(request), wrong, secrets=0, then=then)
 
     def _login(self, path: str, given: dict[str, str], then_get: Sequence[int]) -> Call:
-        def then(answer: bytes) -> Call | None:
-            return _chain_reads(_headers(_token(answer)), then_get)
+        def then(response: bytes) -> Call | None:
+            return _chain_reads(_headers(_token(response)), then_get)
 
         request = logical_pb2.ExecuteRequest(
             operation=logical_pb2.OPERATION_WRITE, path=path, data=json.dumps(given).encode()
@@ -114,7 +114,7 @@ class GrpcCalls:
             _EXECUTE,
             self._without_token,
             _framed(request),
-            wrong=lambda answer: "" if _token(answer) else WRONG,
+            wrong=lambda response: "" if _token(response) else WRONG,
             secrets=0,
             then=then if then_get else None,
             patient=bool(then_get),
@@ -129,8 +129,8 @@ def _headers(token: str) -> Headers:
 def _get(headers: Headers, number: int) -> Call:
     expected = sample_secrets.encoded(number)
 
-    def wrong(answer: bytes) -> str:
-        return "" if kv_pb2.GetResponse.FromString(answer[_PREFIX:]).data == expected else WRONG
+    def wrong(response: bytes) -> str:
+        return "" if kv_pb2.GetResponse.FromString(response[_PREFIX:]).data == expected else WRONG
 
     return Call(_KV + b"Get", headers, _framed(kv_pb2.GetRequest(path=sample_secrets.path(number))), wrong)
 
@@ -139,19 +139,19 @@ def _chain_reads(headers: Headers, numbers: Sequence[int]) -> Call | None:
     """Return a chain of sequential reads."""
     if not numbers:
         return None
-    return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _chain_reads(headers, numbers[1:]))
+    return replace(_get(headers, numbers[0]), patient=True, then=lambda _response: _chain_reads(headers, numbers[1:]))
 
 
-def _written(answer: bytes) -> str:
-    return "" if kv_pb2.PutResponse.FromString(answer[_PREFIX:]).metadata.version else WRONG
+def _written(response: bytes) -> str:
+    return "" if kv_pb2.PutResponse.FromString(response[_PREFIX:]).metadata.version else WRONG
 
 
-def _imported(answer: bytes) -> str:
-    return "" if logical_pb2.ExecuteResponse.FromString(answer[_PREFIX:]).data else WRONG
+def _imported(response: bytes) -> str:
+    return "" if logical_pb2.ExecuteResponse.FromString(response[_PREFIX:]).data else WRONG
 
 
-def _token(answer: bytes) -> str:
-    auth = logical_pb2.ExecuteResponse.FromString(answer[_PREFIX:]).auth
+def _token(response: bytes) -> str:
+    auth = logical_pb2.ExecuteResponse.FromString(response[_PREFIX:]).auth
     return str(json.loads(auth)["client_token"]) if auth else ""
 
 

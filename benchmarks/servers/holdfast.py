@@ -48,8 +48,8 @@ class Holdfast:
     def pids(self) -> Sequence[int]:
         return self._pids
 
-    def connect(self, count: int, at_once: int) -> list[Connection]:
-        del at_once  # one connection multiplexes any number of requests
+    def connect(self, count: int, concurrency: int) -> list[Connection]:
+        del concurrency  # one connection multiplexes any number of requests
         leader = self._leader()
         return [Http2Connection(leader, self._tls) for _ in range(count)]
 
@@ -156,8 +156,8 @@ class _Paths:
         return _response_dict(self._logical.read(path))
 
 
-def _response_dict(answer: LogicalResponse) -> dict[str, Any]:
-    return {"data": answer.data, "auth": answer.auth}
+def _response_dict(response: LogicalResponse) -> dict[str, Any]:
+    return {"data": response.data, "auth": response.auth}
 
 
 def _allocated(file: Path) -> int:

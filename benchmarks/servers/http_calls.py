@@ -37,8 +37,8 @@ class HttpCalls:
         if not self._access.encrypts:
             raise UnsupportedFeature("transit engine")
 
-        def wrong(answer: bytes) -> str:
-            return "" if answer.count(b'"vault:v1:') == count else WRONG
+        def wrong(response: bytes) -> str:
+            return "" if response.count(b'"vault:v1:') == count else WRONG
 
         body = json.dumps({"batch_input": passwords(count)}).encode()
         return Call(f"/v1/{ENCRYPT}".encode(), self._headers, body, wrong, secrets=count)
@@ -46,8 +46,8 @@ class HttpCalls:
     def list(self, folder: str, names: int) -> Call:
         """List a folder. The API returns all entries in one page."""
 
-        def wrong(answer: bytes) -> str:
-            return "" if len(json.loads(answer)["data"]["keys"]) == names else WRONG
+        def wrong(response: bytes) -> str:
+            return "" if len(json.loads(response)["data"]["keys"]) == names else WRONG
 
         path = f"/v1/secret/metadata/{folder}?list=true".encode()
         return Call(path, self._headers, b"", wrong, secrets=0, method=b"GET")
@@ -63,14 +63,14 @@ class HttpCalls:
         return self._login(f"auth/{PERSONS}/login/{NAME}", {"password": self._access.password}, ())
 
     def _login(self, path: str, given: dict[str, str], then_get: Sequence[int]) -> Call:
-        def then(answer: bytes) -> Call | None:
-            return _chain_reads(_headers(_token(answer)), then_get)
+        def then(response: bytes) -> Call | None:
+            return _chain_reads(_headers(_token(response)), then_get)
 
         return Call(
             f"/v1/{path}".encode(),
             self._without_token,
             json.dumps(given).encode(),
-            wrong=lambda answer: "" if _token(answer) else WRONG,
+            wrong=lambda response: "" if _token(response) else WRONG,
             secrets=0,
             then=then if then_get else None,
             patient=bool(then_get),
@@ -86,9 +86,9 @@ def _get(headers: Headers, number: int) -> Call:
     expected = sample_secrets.content(number)
     password = expected["password"].encode()
 
-    def wrong(answer: bytes) -> str:
+    def wrong(response: bytes) -> str:
         """Search for the secret's unique password, because parsing would cost more than the request."""
-        return "" if password in answer else WRONG
+        return "" if password in response else WRONG
 
     return Call(_DATA + sample_secrets.path(number).encode(), headers, b"", wrong, method=b"GET")
 
@@ -97,12 +97,12 @@ def _chain_reads(headers: Headers, numbers: Sequence[int]) -> Call | None:
     """Return a chain of sequential reads."""
     if not numbers:
         return None
-    return replace(_get(headers, numbers[0]), patient=True, then=lambda _answer: _chain_reads(headers, numbers[1:]))
+    return replace(_get(headers, numbers[0]), patient=True, then=lambda _response: _chain_reads(headers, numbers[1:]))
 
 
-def _written(answer: bytes) -> str:
-    return "" if b'"version":' in answer else WRONG
+def _written(response: bytes) -> str:
+    return "" if b'"version":' in response else WRONG
 
 
-def _token(answer: bytes) -> str:
-    return str((json.loads(answer).get("auth") or {}).get("client_token", ""))
+def _token(response: bytes) -> str:
+    return str((json.loads(response).get("auth") or {}).get("client_token", ""))

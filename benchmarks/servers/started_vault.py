@@ -110,8 +110,8 @@ class StartedVault(VaultHttp):
         )
         while True:
             try:
-                with self._direct.open(request, timeout=_START_S) as answer:
-                    return dict(json.loads(answer.read() or b"{}"))
+                with self._direct.open(request, timeout=_START_S) as response:
+                    return dict(json.loads(response.read() or b"{}"))
             except OSError as error:  # includes HTTP errors
                 if time.monotonic() > deadline or any(process.poll() is not None for process in self._processes):
                     raise ServerError(f"{_COMMAND} did not start, {path}: {error}; {node.log_tail()}") from None

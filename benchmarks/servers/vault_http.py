@@ -50,9 +50,9 @@ class VaultHttp:
     def pids(self) -> Sequence[int]:
         return self._pids
 
-    def connect(self, count: int, at_once: int) -> list[Connection]:
+    def connect(self, count: int, concurrency: int) -> list[Connection]:
         if self._http1 or self._tls is None:
-            return [Http1Connection(self._address, self._tls) for _ in range(max(count, at_once))]
+            return [Http1Connection(self._address, self._tls) for _ in range(max(count, concurrency))]
         return [Http2Connection(self._address, self._tls) for _ in range(count)]
 
     def connect_everywhere(self, count: int) -> list[Connection]:
@@ -98,8 +98,8 @@ class _Paths:
         headers = {"X-Vault-Token": self._token, "Content-Type": "application/json"}
         request = urllib.request.Request(f"{self._url}/v1/{path}", body, headers, method=method)  # noqa: S310
         try:
-            with self._opener.open(request, timeout=_TIMEOUT_S) as answer:
-                return dict(json.loads(answer.read() or b"{}"))
+            with self._opener.open(request, timeout=_TIMEOUT_S) as response:
+                return dict(json.loads(response.read() or b"{}"))
         except urllib.error.HTTPError as error:
             raise ServerError(f"{method} /v1/{path} returned HTTP status {error.code}") from None
         except (OSError, ValueError) as error:

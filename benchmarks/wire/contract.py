@@ -53,7 +53,7 @@ class Call:
 class Connection(Protocol):
     """A TLS connection. Only `open` blocks."""
 
-    at_once_max: int
+    concurrency_max: int
 
     def open(self) -> None:
         """Complete the handshake now instead of with the first request."""

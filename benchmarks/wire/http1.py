@@ -12,7 +12,7 @@ _END = b"\r\n\r\n"
 
 
 class Http1Connection:
-    at_once_max = 1
+    concurrency_max = 1
 
     def __init__(self, address: str, tls: ssl.SSLContext | None) -> None:
         self._host = address.encode()

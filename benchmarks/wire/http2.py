@@ -78,14 +78,14 @@ class Http2Connection:
         self._fields: set[tuple[bytes, bytes]] = set()
         self._statuses: dict[bytes, _Status | None] = {}
         self._next = 1
-        self._under_way: dict[int, _Stream] = {}
+        self._in_flight: dict[int, _Stream] = {}
         self._in = b""
         self._unread_credit = 0
         self._send_window = _FIRST_WINDOW
         self._stream_window = _FIRST_WINDOW
         self._frame_max = 16_384
         self._held: list[tuple[int, bytes]] = []
-        self.at_once_max = 1 << 30
+        self.concurrency_max = 1 << 30
         settings = struct.pack(
             ">HLHLHLHL", _HEADER_TABLE_SIZE, 0, _ENABLE_PUSH, 0, _INITIAL_WINDOW, _WINDOW, _MAX_FRAME, 1 << 20
         )
@@ -107,7 +107,7 @@ class Http2Connection:
     def send(self, call: Call) -> int:
         number = self._next
         self._next += 2
-        self._under_way[number] = _Stream(call.lasting)
+        self._in_flight[number] = _Stream(call.lasting)
         block = _LITERAL_PATH + _integer(len(call.path), 7) + call.path + self._block(call.method, call.headers)
         self._stream.write(_framed(_HEADERS, _END_HEADERS if call.body else _END_HEADERS | _END_STREAM, number, block))
         if call.body:
@@ -130,8 +130,8 @@ class Http2Connection:
             if stop > end:
                 break
             if kind in (_DATA, _HEADERS):
-                if (answer := self._answered(kind, flags, number, data[at + 9 : stop])) is not None:
-                    done.append((number, answer))
+                if (response := self._answered(kind, flags, number, data[at + 9 : stop])) is not None:
+                    done.append((number, response))
             else:
                 self._control(kind, flags, number, data[at + 9 : stop], done)
             at = stop
@@ -167,7 +167,7 @@ class Http2Connection:
 
     def _answered(self, kind: int, flags: int, number: int, payload: bytes) -> WireResponse | None:
         """Process a DATA or HEADERS frame, and return the response if the frame completes it."""
-        stream = self._under_way.get(number)
+        stream = self._in_flight.get(number)
         if kind == _DATA:
             self._unread_credit += len(payload)
             if self._unread_credit >= _REFILL:
@@ -189,7 +189,7 @@ class Http2Connection:
             raise ConnectionLost("CONTINUATION frames are not supported")
         if not flags & _END_STREAM:
             return None
-        del self._under_way[number]
+        del self._in_flight[number]
         failure, again = stream.status or _UNKNOWN
         return WireResponse(failure, stream.parts[0] if len(stream.parts) == 1 else b"".join(stream.parts), again)
 
@@ -217,8 +217,8 @@ class Http2Connection:
             self._stream.write(_framed(_PING, _ACK, 0, payload))
         elif kind == _WINDOW_UPDATE and number == 0:
             self._send_window += int.from_bytes(payload)
-        elif kind == _RST_STREAM and number in self._under_way:
-            del self._under_way[number]
+        elif kind == _RST_STREAM and number in self._in_flight:
+            del self._in_flight[number]
             done.append((number, WireResponse(f"the stream was reset with code {int.from_bytes(payload)}", b"")))
         elif kind == _GOAWAY:
             raise ConnectionLost(f"the server sent GOAWAY with code {int.from_bytes(payload[4:8])}")
@@ -230,7 +230,7 @@ class Http2Connection:
     def _settings(self, payload: bytes) -> None:
         for name, value in struct.iter_unpack(">HL", payload):
             if name == _MAX_STREAMS:
-                self.at_once_max = value
+                self.concurrency_max = value
             elif name == _INITIAL_WINDOW:
                 self._stream_window = value
             elif name == _MAX_FRAME:

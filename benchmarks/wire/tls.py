@@ -33,7 +33,7 @@ class TlsStream:
             raise self._lost(error) from error
         self._socket.setblocking(False)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._shaken = tls is None
+        self._handshake_done = tls is None
         if tls is not None:
             self._socket = tls.wrap_socket(self._socket, server_hostname=host, do_handshake_on_connect=False)
         self._out = bytearray()
@@ -90,10 +90,10 @@ class TlsStream:
 
     def _shake(self) -> None:
         """Advance the handshake. Raises SSLWantReadError or SSLWantWriteError if it would block."""
-        if not self._shaken:
+        if not self._handshake_done:
             assert isinstance(self._socket, ssl.SSLSocket)
             self._socket.do_handshake()
-            self._shaken = True
+            self._handshake_done = True
 
     def _lost(self, error: OSError) -> ConnectionLost:
         return ConnectionLost(f"{self._address}: {error.strerror or error}")

@@ -28,7 +28,7 @@ def stream(
     make: Callable[[Calls, Random], Sequence[Call]],
     *,
     secrets: int = SECRETS,
-    at_once_max: int = 1 << 30,
+    concurrency_max: int = 1 << 30,
     everywhere: bool = False,
     once: bool = False,
     crowd: bool = False,
@@ -45,7 +45,7 @@ def stream(
     def ready(server: Server, plan: Plan, chance: Random) -> Iterator[RunLoad]:
         made = make(server.calls, chance)
         calls = iter(made) if once else itertools.cycle(made)
-        in_flight = min(plan.in_flight * (4 if crowd else 1), at_once_max)
+        in_flight = min(plan.in_flight * (4 if crowd else 1), concurrency_max)
         with connected(server, plan.connections * (2 if crowd else 1), in_flight, everywhere=everywhere) as connections:
             for connection in connections:
                 connection.open()
@@ -61,9 +61,9 @@ def stream(
 
 
 @contextmanager
-def connected(server: Server, count: int, at_once: int, *, everywhere: bool = False) -> Iterator[list[Connection]]:
+def connected(server: Server, count: int, concurrency: int, *, everywhere: bool = False) -> Iterator[list[Connection]]:
     """Open connections, and close them on exit."""
-    connections = server.connect_everywhere(count) if everywhere else server.connect(count, at_once)
+    connections = server.connect_everywhere(count) if everywhere else server.connect(count, concurrency)
     try:
         yield connections
     finally:
@@ -98,25 +98,25 @@ STREAMS = (
     stream("put", f"write a new version of one of {SECRETS:,} secrets", _puts),
     stream("read-heavy", "95 reads to 5 writes", _mixed(0.95)),
     stream("write-heavy", "5 reads to 95 writes", _mixed(0.05)),
-    stream("batch-get", f"read {BATCH} secrets with one request", _batches, at_once_max=8),
+    stream("batch-get", f"read {BATCH} secrets with one request", _batches, concurrency_max=8),
     stream(
         "encrypt",
         f"encrypt {ENCRYPTED:,} passwords with one request",
         lambda calls, _chance: [calls.encrypt_many(ENCRYPTED)],
-        at_once_max=4,
+        concurrency_max=4,
     ),
     stream(
         "list",
         f"list a folder of {IN_A_FOLDER:,} names, page after page",
         lambda calls, _chance: [calls.list(folder(0), IN_A_FOLDER)],
         secrets=IN_A_FOLDER,
-        at_once_max=8,
+        concurrency_max=8,
     ),
     stream("login", "machines log in with a role id and a secret id", lambda calls, _chance: [calls.login_machine()]),
     stream(
         "login-password",
         "people log in with a password, which is slow to work out on purpose",
         lambda calls, _chance: [calls.login_person()],
-        at_once_max=4,
+        concurrency_max=4,
     ),
 )

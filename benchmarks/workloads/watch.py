@@ -37,20 +37,20 @@ class _Watchers:
         for connection in connections:
             connection.flush()
 
-    def hear(self, event: str, seconds: float) -> list[int]:
+    def await_event(self, event: str, seconds: float) -> list[int]:
         """Wait for one event of this kind per watcher, and return the arrival times in nanoseconds."""
         arrivals: list[int] = []
         deadline = time.perf_counter() + seconds
         while len(arrivals) < WATCHERS and (left := deadline - time.perf_counter()) > 0:
             for number in select.select(list(self._connections), [], [], left)[0]:
                 connection = self._connections[number]
-                for stream, answer in connection.receive():
-                    if answer.again and event == _STANDING:
+                for stream, response in connection.receive():
+                    if response.again and event == _STANDING:
                         connection.send(self._watch)  # the failure is retryable
-                    elif answer.failure:
-                        raise _refused(answer.failure)
+                    elif response.failure:
+                        raise _refused(response.failure)
                     now = time.perf_counter_ns()
-                    arrivals += [now for kind in self._messages((number, stream), answer.body) if kind == event]
+                    arrivals += [now for kind in self._messages((number, stream), response.body) if kind == event]
                 connection.flush()
         return arrivals
 
@@ -81,7 +81,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
         for connection in (*connections, writer):
             connection.open()
         watchers = _Watchers(connections, watch)
-        if len(watchers.hear(_STANDING, _STANDING_S)) < WATCHERS:
+        if len(watchers.await_event(_STANDING, _STANDING_S)) < WATCHERS:
             raise ServerError(f"{server.name} did not establish {WATCHERS:,} watches within {_STANDING_S:.0f} s")
 
         def go(seconds: float) -> LoadResult:
@@ -93,9 +93,9 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
                 sent_ns = time.perf_counter_ns()
                 writer.send(put)
                 writer.flush()
-                heard = watchers.hear(_CHANGE, _TOLD_S)
+                heard = watchers.await_event(_CHANGE, _TOLD_S)
                 latencies += [at - sent_ns for at in heard]
-                refused = [answer.failure for _, answer in writer.receive() if answer.failure]
+                refused = [response.failure for _, response in writer.receive() if response.failure]
                 if len(heard) < WATCHERS:
                     failures[refused[0] if refused else "not notified of a change"] += WATCHERS - len(heard)
                     break

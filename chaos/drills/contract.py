@@ -120,7 +120,7 @@ class Incident:
     steps: Sequence[Step]
     inject: Callable[[World, DrillSettings], Mapping[str, str]] = lambda _world, _shape: {}
     prepare: Sequence[str] = ()
-    mishap: Sequence[str] = ()
+    fault_commands: Sequence[str] = ()
     nodes_min: int = 1
 
     @property

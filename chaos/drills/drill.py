@@ -41,7 +41,7 @@ class ClusterObserver:
         with cluster.client(timeout_s=30.0) as client:
             client.kv.put("shop/orders", ORDERS)
 
-    def look(self) -> DrillObservation:
+    def observe(self) -> DrillObservation:
         """Return the current state of the cluster and the commands run so far."""
         statuses: Mapping[str, SealStatus] = self._cluster.ask_all(lambda client: client.sys.seal_status())
         return DrillObservation(
@@ -59,7 +59,7 @@ class ClusterObserver:
         answers: Mapping[str, PeerList] = self._cluster.ask_all(lambda client: client.raft.list_peers())
         if not answers:
             return {}
-        latest = max(answers.values(), key=lambda answer: (answer.term, answer.index))
+        latest = max(answers.values(), key=lambda response: (response.term, response.index))
         return {peer.node_id: peer.voter and peer.eligible for peer in latest.peers}
 
     def _served(self) -> bool:
@@ -160,16 +160,16 @@ class Drill:
             " the alert."
         )
         for line in self._incident.prepare:
-            self._unseen(line)
-        if not world.until(lambda: watch.look().served, SERVES_S):
+            self._run_unrecorded(line)
+        if not world.until(lambda: watch.observe().served, SERVES_S):
             raise FaultError("the drill's cluster is not serving requests")
         self._write_environment(cluster, self._incident.inject(world, self._shape))
-        for line in self._incident.mishap:
-            self._unseen(line)
-        if self._incident.stops_applications and not world.until(lambda: not watch.look().served, SERVES_S):
+        for line in self._incident.fault_commands:
+            self._run_unrecorded(line)
+        if self._incident.stops_applications and not world.until(lambda: not watch.observe().served, SERVES_S):
             raise FaultError("the incident had no effect: applications are still served")
 
-    def _unseen(self, line: str) -> None:
+    def _run_unrecorded(self, line: str) -> None:
         """Run a setup command without recording it. Raises FaultError with its error output."""
         result = subprocess.run(
             [*shell(interactive=False), "-c", line],
@@ -202,7 +202,7 @@ class Drill:
         kill_on_exit(process.pid)
         announced = False
         while process.poll() is None and time.monotonic() - record.alert_s < DRILL_S_MAX:
-            progressed = self._look(record, watch)
+            progressed = self._observe(record, watch)
             if interactive and record.waiting is None and not announced:
                 self._say("Everything is done. `exit` ends the drill and shows the report.")
                 announced = True
@@ -212,9 +212,9 @@ class Drill:
             process.kill()
             process.wait()
         end_s = time.monotonic() + (0 if interactive else SERVES_S)  # a script may exit before its effects show
-        self._look(record, watch)
+        self._observe(record, watch)
         while record.waiting is not None and time.monotonic() < end_s:
-            self._look(record, watch)
+            self._observe(record, watch)
 
     def _rehearse(self, record: Record, watch: ClusterObserver) -> None:
         """Run the runbook's commands in order. Stop at a step that has no effect."""
@@ -227,15 +227,15 @@ class Drill:
             process.wait(SERVES_S)
             end_s = time.monotonic() + SERVES_S
             while step.name not in record.reached:
-                self._look(record, watch)
+                self._observe(record, watch)
                 if time.monotonic() > end_s:
                     return
 
-    def _look(self, record: Record, watch: ClusterObserver) -> bool:
+    def _observe(self, record: Record, watch: ClusterObserver) -> bool:
         """Observe the cluster and print newly reached steps. Return whether there were any."""
         time.sleep(POLL_INTERVAL_S)
         began_s = time.monotonic()
-        reached = record.look(watch.look(), time.monotonic())
+        reached = record.observe(watch.observe(), time.monotonic())
         for step in reached:
             self._say(f"[{clock(record.reached[step.name])}] {step.name}")
         self._folder.write_next_step(hint(record), began_s)

@@ -121,7 +121,7 @@ INCIDENTS = {
             alert="A cleanup job deleted the shop's secrets. Last night's snapshot is $SNAPSHOT. All writers are"
             " stopped.",
             prepare=("holdfast operator raft snapshot save $SNAPSHOT",),
-            mishap=("holdfast kv metadata delete -yes secret/shop/orders",),
+            fault_commands=("holdfast kv metadata delete -yes secret/shop/orders",),
             steps=(
                 NOTICED,
                 Step(
@@ -143,7 +143,9 @@ INCIDENTS = {
             runbook=("docs/concepts/network-rules.md#clients-are-cut-off",),
             alert="The shop's requests have been denied since this morning's network change. Its token has not"
             " changed.",
-            mishap=("holdfast network-rule write batch -path=secret/data/shop -cidr=192.0.2.0/24 -enforce -force",),
+            fault_commands=(
+                "holdfast network-rule write batch -path=secret/data/shop -cidr=192.0.2.0/24 -enforce -force",
+            ),
             steps=(
                 NOTICED,
                 Step(
@@ -160,7 +162,7 @@ INCIDENTS = {
             minutes=10,
             runbook=("docs/concepts/quotas.md",),
             alert="Customers are told to retry later whenever they order. The order volume is normal.",
-            mishap=("holdfast write sys/quotas/rate-limit/shop path=secret/data/shop rate=1 interval=1h",),
+            fault_commands=("holdfast write sys/quotas/rate-limit/shop path=secret/data/shop rate=1 interval=1h",),
             steps=(
                 NOTICED,
                 Step(

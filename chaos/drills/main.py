@@ -53,15 +53,15 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
     stream = sys.stderr if form != "table" else sys.stdout
     try:
         with TemporaryFolder() as folder:
-            _say(
+            _print_line(
                 f"Creating a cluster in {folder.path} (nodes: {cluster_shape.nodes}); it is removed at the end.", stream
             )
-            drill = Drill(definition, cluster_shape, folder, lambda line: _say(line, stream), stream.fileno())
+            drill = Drill(definition, cluster_shape, folder, lambda line: _print_line(line, stream), stream.fileno())
             facts, text = drill.hold(rehearse=rehearse)
     except (FaultError, HostError, ClusterError, LocalClusterError, errors.HoldfastError) as problem:
         raise click.ClickException(f"the drill could not run: {problem}") from problem
     except KeyboardInterrupt:
-        _say("The drill was ended, and its cluster is gone.", sys.stderr)
+        _print_line("The drill was ended, and its cluster is gone.", sys.stderr)
         sys.exit(INTERRUPTED)
     _print_result(facts, f"\n{text}", form)
     sys.exit(DONE if facts["done"] else NOT_DONE)
@@ -88,7 +88,7 @@ def _print_result(facts: dict[str, Any], text: str, form: str) -> None:
     click.echo({Format.JSON: to_json, Format.YAML: to_yaml}.get(Format(form), lambda _: text)(facts))
 
 
-def _say(line: str, stream: TextIO) -> None:
+def _print_line(line: str, stream: TextIO) -> None:
     """Print a line, overwriting the shell prompt on a terminal."""
     stream.write(f"\r\x1b[K{line}\n" if stream.isatty() else f"{line}\n")
     stream.flush()

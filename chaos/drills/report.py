@@ -19,7 +19,7 @@ class Record:
     reached: dict[str, float] = field(default_factory=dict)
     typed: Sequence[LoggedCommand] = ()
 
-    def look(self, seen: DrillObservation, now_s: float) -> list[Step]:
+    def observe(self, seen: DrillObservation, now_s: float) -> list[Step]:
         """Record an observation and return the newly reached steps."""
         seen = replace(seen, typed=[typed for typed in seen.typed if typed.began_s >= self.alert_s])
         self.typed = seen.typed

@@ -31,7 +31,7 @@ class HelperProcess:
         """The process's id."""
         return self._process.pid
 
-    def tell(self, line: bytes) -> bytes:
+    def send_line(self, line: bytes) -> bytes:
         """Send a line and return the response. Raises HostError if the helper has exited."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None

@@ -39,22 +39,22 @@ class Links:
     def state(self) -> LinkState:
         """Return the effective link state."""
         with self._lock:
-            return self._together()
+            return self._combined_state()
 
     def _hold(self, state: LinkState) -> Callable[[], None]:
         with self._lock:
             number = next(self._numbers)
             self._held[number] = state
-            self._apply(self._together())
+            self._apply(self._combined_state())
 
         def release() -> None:
             with self._lock:
                 if self._held.pop(number, None) is not None:
-                    self._apply(self._together())
+                    self._apply(self._combined_state())
 
         return release
 
-    def _together(self) -> LinkState:
+    def _combined_state(self) -> LinkState:
         quality: dict[Link, LinkImpairment] = {}
         for state in self._held.values():
             quality.update(state.quality)

@@ -72,7 +72,7 @@ class ProxyHost:
             dialled_api=f"{LOOPBACK}:{dialled_api}",
             dialled_cluster=f"{LOOPBACK}:{dialled_cluster}",
         )
-        self._tell({node_id: [(dialled_api, api), (dialled_cluster, cluster)]})
+        self._send_line({node_id: [(dialled_api, api), (dialled_cluster, cluster)]})
 
     def endpoint(self, node_id: str) -> Endpoint:
         """Return the node's loopback ports and the relay ports that proxy them."""
@@ -85,7 +85,7 @@ class ProxyHost:
     def started(self, node_id: str, pid: int) -> None:
         """Attribute this process's connections to the node."""
         self._pids[node_id] = pid
-        self._tell({})
+        self._send_line({})
 
     def apply(self, state: LinkState) -> None:
         """Send the state to the relay.
@@ -100,9 +100,9 @@ class ProxyHost:
         ):
             raise HostError(f"nobody but root sees which connections are those of {', '.join(closed)}")
         self._state = state
-        self._tell({})
+        self._send_line({})
 
-    def _tell(self, ports: dict[str, list[tuple[int, int]]]) -> None:
+    def _send_line(self, ports: dict[str, list[tuple[int, int]]]) -> None:
         if self._relay is None:
             raise HostError("the host proxy is not open")
         cut = [(link.source, link.target) for link in sorted(self._state.cut)]
@@ -110,7 +110,7 @@ class ProxyHost:
             (link.source, link.target, quality.delay_ms, quality.jitter_ms, quality.bandwidth_kbps)
             for link, quality in sorted(self._state.quality.items())
         ]
-        self._relay.tell(msgspec.json.encode(Message(ports, dict(self._pids), cut, slow)) + b"\n")
+        self._relay.send_line(msgspec.json.encode(Message(ports, dict(self._pids), cut, slow)) + b"\n")
 
 
 def _is_uninspectable(pid: int) -> bool:

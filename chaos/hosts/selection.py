@@ -67,7 +67,7 @@ class NetnsHost(NamespaceHost):
         )
         run(["nft", "-f", "-"], _TABLE)
         self._capturing = HelperProcess("holdfast.chaos.hosts.capture", "br0", str(self.capture))
-        self._capturing.tell(b"begin\n")
+        self._capturing.send_line(b"begin\n")
 
     def _join(self, number: int, node_id: str) -> None:  # noqa: ARG002
         run(["ip", "link", "set", f"v{number}", "master", "br0", "up"])

@@ -47,7 +47,7 @@ class VswitchHost(NamespaceHost):
     def apply(self, state: LinkState) -> None:
         """Send the state to the switch."""
         self._state = state
-        self._tell(message(state))
+        self._send_line(message(state))
 
     def close(self) -> None:
         """Stop the switch."""
@@ -72,12 +72,12 @@ class VswitchHost(NamespaceHost):
 
     def _attach(self, interface: str, end: str, mac: str) -> None:
         run(["ip", "link", "set", interface, "promisc", "on", "up"])
-        self._tell(message(self._state, [Port(end, interface, mac)]))
+        self._send_line(message(self._state, [Port(end, interface, mac)]))
 
-    def _tell(self, line: bytes) -> None:
+    def _send_line(self, line: bytes) -> None:
         if self._switch is None:
             raise HostError("the host vswitch is not open")
-        self._switch.tell(line)
+        self._switch.send_line(line)
 
 
 def disable_offloads(interface: str) -> None:

@@ -127,7 +127,7 @@ def fixes_rule(who: str) -> Fault:
     The step runs from the applications' network, while break-glass access is open.
     """
 
-    def mend(world: World) -> Mapping[str, Any]:
+    def repair(world: World) -> Mapping[str, Any]:
         cidrs = [*(f"{_host(node.api_bind)}/32" for node in world.cluster.nodes.values()), "10.77.0.0/24"]
         with world.cluster.client(timeout_s=20.0) as client:
             client.logical.write(
@@ -136,7 +136,7 @@ def fixes_rule(who: str) -> Fault:
             client.logical.delete("sys/network-rules/break-glass")
         return {"said": "the applications' network is allowed too; access is closed"}
 
-    return operator_step(who, "mends the rule and closes access", mend)
+    return operator_step(who, "mends the rule and closes access", repair)
 
 
 def alarm(text: str, *, after: Finder) -> Finder:

@@ -43,7 +43,7 @@ def suspended_client(world: World, key: str) -> Injection:
     nodes = list(world.cluster.nodes)
     release = [world.links.cut({Link(node_id, MACHINE) for node_id in nodes})]
     write = world.history.invoke(MACHINE, "write", key=key, value="old")
-    laptop.tell({"path": key, "data": {"v": "old"}})
+    laptop.send_line({"path": key, "data": {"v": "old"}})
     if not world.until(lambda: _value(world, key) == "old", RESPONSE_TIMEOUT_S):
         raise FaultError("the write of the client that was to be suspended did not take effect")
     laptop.process.send_signal(signal.SIGSTOP)
@@ -58,9 +58,9 @@ def suspended_client(world: World, key: str) -> Injection:
             for restore in release:
                 restore()
             laptop.wake((world.clock.now_ns() - since_ns) / 1e9)
-            answer = laptop.answer()
+            response = laptop.answer()
             world.history.complete(
-                write, answer["outcome"], version=answer.get("version"), error=answer.get("error", "")
+                write, response["outcome"], version=response.get("version"), error=response.get("error", "")
             )
 
     return Injection([], wake)
@@ -80,7 +80,7 @@ class _Laptop:
         )
         kill_on_exit(self.process.pid)
         nodes = world.cluster.nodes.values()
-        self.tell(
+        self.send_line(
             {
                 "addresses": [node.api_address for node in nodes],
                 "token": world.cluster.token,
@@ -89,7 +89,7 @@ class _Laptop:
         )
         self.answer()
 
-    def tell(self, line: object) -> None:
+    def send_line(self, line: object) -> None:
         """Send a line."""
         assert self.process.stdin is not None
         self.process.stdin.write(json.dumps(line) + "\n")

@@ -73,7 +73,7 @@ class Service:
         """The URL that nodes connect to."""
         return f"https://{self._host}:{self._port}"
 
-    def be(self, mode: Mode, *, to: frozenset[str] | None = None) -> None:
+    def set_mode(self, mode: Mode, *, to: frozenset[str] | None = None) -> None:
         """Set the service's mode. `to` limits hanging to these client addresses; None means all clients."""
         self._mode, self._to = mode, to
         self._changed.set()  # wakes hanging requests
@@ -110,8 +110,8 @@ class Service:
         def inject(world: World) -> Injection:
             targets = resolve(world, target)
             hosts = {world.cluster.nodes[node_id].api_bind.rpartition(":")[0] for node_id in targets}
-            self.be(mode, to=None if target == "all" else frozenset(hosts))
-            return Injection(targets, lambda: self.be("serving"))
+            self.set_mode(mode, to=None if target == "all" else frozenset(hosts))
+            return Injection(targets, lambda: self.set_mode("serving"))
 
         return Fault(f"{self.what} {does}", inject, frozenset(needs))
 
@@ -137,11 +137,11 @@ class Service:
             def do_POST(self) -> None:
                 body = self.rfile.read(min(int(self.headers.get("Content-Length", 0)), _BODY_BYTES_MAX))
                 self.close_connection = service._mode == "gone"
-                status, answer = service._respond(self.path, body, str(self.client_address[0]))
+                status, response = service._respond(self.path, body, str(self.client_address[0]))
                 if status == 0:
                     self.close_connection = True
                     return
-                text = json.dumps(answer).encode()
+                text = json.dumps(response).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(text)))
                 self.end_headers()

@@ -14,13 +14,13 @@ from holdfast.client.replication import promote
 PROMOTION_S = 60.0
 
 
-def elsewhere(suffered: Fault) -> Fault:
+def elsewhere(fault: Fault) -> Fault:
     """Apply a fault to the second cluster: `elsewhere(kill("leader"))`."""
 
     def inject(world: World) -> Injection:
-        return suffered.inject(replace(world, cluster=second_cluster(world)))
+        return fault.inject(replace(world, cluster=second_cluster(world)))
 
-    return Fault(f"elsewhere: {suffered.name}", inject, suffered.needs)
+    return Fault(f"elsewhere: {fault.name}", inject, fault.needs)
 
 
 @fault("part the sites", Capability.DROP)

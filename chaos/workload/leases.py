@@ -144,7 +144,7 @@ class _Run:
             invoke,
             lambda: client.logical.write("sys/leases/renew", {"lease_id": lease_id, "increment": ttl_s}),
             writes=True,
-            told=lambda answer: {"details": {"ttl_s": answer.lease_duration_s}},
+            told=lambda response: {"details": {"ttl_s": response.lease_duration_s}},
         )
 
     def _end(self, client: Client, node_id: str, label: str, lease_id: str) -> None:

@@ -39,8 +39,8 @@ def main() -> None:
                 _respond({"outcome": "ok", "version": result.version})
 
 
-def _respond(answer: dict[str, object]) -> None:
-    print(json.dumps(answer), flush=True)  # noqa: T201  the harness reads stdout
+def _respond(response: dict[str, object]) -> None:
+    print(json.dumps(response), flush=True)  # noqa: T201  the harness reads stdout
 
 
 if __name__ == "__main__":

@@ -45,7 +45,7 @@ class ReplicatedWrites:
     def prepare(self, world: World) -> None:
         """Create the second cluster and make it a secondary of the first."""
         world.facts.setdefault(MARKERS, []).append(_marker(world))
-        world.elsewhere = secondary = world.cluster.beside("copy", self.nodes)
+        world.elsewhere = secondary = world.cluster.start_second_cluster("copy", self.nodes)
         with world.cluster.client(timeout_s=30.0) as client:
             client.logical.write(f"{DR}/primary/enable", {})
             activation = client.logical.write(f"{DR}/primary/secondary-token", {"id": "copy"}).data or {}

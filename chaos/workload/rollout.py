@@ -146,12 +146,12 @@ class Rollout:
 
     def _naive(self, client: Client, paths: Sequence[str], refused: Counter[str]) -> bool:
         while not self._over.is_set():
-            if all(self._asked_again(client, path, refused) for path in paths):
+            if all(self._retry_read(client, path, refused) for path in paths):
                 return True
             self._over.wait(self.restart_s)
         return False
 
-    def _asked_again(self, client: Client, path: str, refused: Counter[str]) -> bool:
+    def _retry_read(self, client: Client, path: str, refused: Counter[str]) -> bool:
         for _ in range(self.attempts):
             try:
                 client.kv.get(path)

@@ -98,7 +98,7 @@ class Blocks:
         try:
             self._body = parse(source)
         except HclError as error:
-            line, column = self._lines.place(error.at)
+            line, column = self._lines.line_and_column(error.at)
             raise LocalError(
                 f"the configuration: line {line}, column {column}: {error.what}.", field="config"
             ) from None
@@ -109,7 +109,7 @@ class Blocks:
 
     def refuse(self, at: int | None, what: str) -> None:
         """Record an error at an offset, or for the whole file if `at` is None."""
-        self._problems.append((0 if at is None else self._lines.place(at)[0], what))
+        self._problems.append((0 if at is None else self._lines.line_and_column(at)[0], what))
 
     def check(self) -> None:
         """Raise LocalError listing all recorded errors, if there are any."""

@@ -177,7 +177,7 @@ def read(source: str) -> AgentSettings:
     )
     if method is None and sinks:
         blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
-    if method is None and proxy.lends is not AutoAuthTokenMode.NEVER:
+    if method is None and proxy.token_mode is not AutoAuthTokenMode.NEVER:
         blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
     if any(template.variable for template in templates) and program is None:
         blocks.refuse(None, "env_template needs an exec block, whose program gets the variables")

@@ -57,7 +57,7 @@ def enrolments(response: LogicalResponse, code: Code) -> dict[str, Call[LogicalR
     }
 
 
-def second_factor(response: LogicalResponse, code: Code, keys: Mapping[str, str]) -> Call[LogicalResponse] | None:
+def mfa_validation_call(response: LogicalResponse, code: Code, keys: Mapping[str, str]) -> Call[LogicalResponse] | None:
     """Return the call that completes a login's MFA validation, or None if the login needs none.
 
     keys: the otpauth URLs of newly enrolled methods, by method ID.

@@ -56,6 +56,6 @@ def agent(app: App, config: str, exit_after_auth: bool, check: bool) -> int:  # 
     )
     instance = Agent(replace(settings, once=settings.once or exit_after_auth), client, app.environment)
     if check:
-        app.say("The configuration is valid.")
+        app.print_message("The configuration is valid.")
         return 0
     return instance.run()

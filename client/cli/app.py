@@ -161,19 +161,19 @@ class App:
         else:
             self.show(members[name], str)
 
-    def say(self, text: str) -> None:
+    def print_message(self, text: str) -> None:
         """Print a success message, unless the format is JSON or YAML."""
         if self.format is Format.TABLE:
             click.echo(text)
 
-    def key_share(self, given: str | None, nonce: str = "") -> str:
-        """Return a key share: `given`, standard input for "-", or else hidden input. The prompt shows `nonce`."""
-        if given is None:
+    def key_share(self, arguments: str | None, nonce: str = "") -> str:
+        """Return a key share: `arguments`, standard input for "-", or else hidden input. The prompt shows `nonce`."""
+        if arguments is None:
             return hidden((f"Operation nonce: {nonce}\n" if nonce else "") + "Unseal Key (will be hidden): ")
-        if given == "-":
+        if arguments == "-":
             return input_line()
         self.warn("an unseal key is on the command line, where other users can see it. Omit it to be prompted.")
-        return given
+        return arguments
 
     def warn(self, text: str) -> None:
         """Print a warning to standard error if that is a terminal."""

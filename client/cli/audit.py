@@ -45,7 +45,7 @@ def enable(app: App, type_: str, options: tuple[str, ...], path: str, descriptio
     device_options = named_values(options, "options as name=value", field="options")
     path = path.strip("/") or type_
     app.write(f"sys/audit/{path}", {"type": type_, "description": description, "options": device_options})
-    app.say(f"Enabled the {type_} audit device at {path}/ on every node.")
+    app.print_message(f"Enabled the {type_} audit device at {path}/ on every node.")
 
 
 @audit.command(cls=Command, context_settings=SETTINGS)
@@ -60,7 +60,7 @@ def disable(app: App, path: str) -> None:
       holdfast audit disable file
     """
     app.delete(f"sys/audit/{path.strip('/')}")
-    app.say("Disabled.")
+    app.print_message("Disabled.")
 
 
 @audit.command("list", cls=Command, context_settings=SETTINGS)
@@ -132,7 +132,7 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
     for file in files:
         chain.read(file)
     chain.finish()
-    if not offline and chain.vouched:
+    if not offline and chain.signed_checkpoints:
         _verify_macs(app, chain)
     value = {
         "valid": not chain.problems,
@@ -152,8 +152,8 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
 def _verify_macs(app: App, chain: Chains) -> None:
     """Have the cluster verify the MACs, since only the cluster has the key."""
     with app.client() as client:
-        for begin in range(0, len(chain.vouched), 500):
-            batch = chain.vouched[begin : begin + 500]
+        for begin in range(0, len(chain.signed_checkpoints), 500):
+            batch = chain.signed_checkpoints[begin : begin + 500]
             lines = [{"digest": digest, "mac": mac} for digest, mac, _ in batch]
             response = client.logical.write("sys/audit-verify", {"lines": lines}).data or {}
             for (_, _, where), valid in zip(batch, response.get("valid", []), strict=True):

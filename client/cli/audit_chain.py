@@ -59,7 +59,7 @@ class Chains:
     """The verification state of all lines read so far.
 
     problems: messages, each with its file and line.
-    vouched: (digest, mac, where) of the last line of each unbroken run, for the cluster to verify.
+    signed_checkpoints: (digest, mac, where) of the last line of each unbroken run, for the cluster to verify.
     lines: the number of audit lines.
     skipped: the number of other lines, which `mixed` allows.
     first_seq, seq: the first and last sequence numbers of the unnamed chain.
@@ -71,7 +71,7 @@ class Chains:
         self.first_seq = 0
         self.seq = 0
         self.problems: list[str] = []
-        self.vouched: list[tuple[str, str, str]] = []
+        self.signed_checkpoints: list[tuple[str, str, str]] = []
         self._mixed = mixed
         self._prev = ""
         self._last: Line | None = None
@@ -93,12 +93,12 @@ class Chains:
         for number, line in enumerate(_lines(file), 1):
             self._line(line, f"{file}:{number}")
         if self._last is not None:
-            self.vouched.append(self._last.claim)
+            self.signed_checkpoints.append(self._last.claim)
 
     def finish(self) -> None:
         """Process the buffered lines after the last file."""
         for run in self._named.values():
-            run.finish(self.problems, self.vouched)
+            run.finish(self.problems, self.signed_checkpoints)
 
     def _line(self, text: bytes, where: str) -> None:
         ends = text.endswith(b"\n")
@@ -120,7 +120,7 @@ class Chains:
         digest = hashlib.sha256(text[: text.rfind(_MAC) + 1]).hexdigest()
         line = Line(seq, prev, hashlib.sha256(text).hexdigest(), digest, mac, where)
         if name:
-            self._named.setdefault(name, _NamedChain()).take(line, self.problems, self.vouched)
+            self._named.setdefault(name, _NamedChain()).take(line, self.problems, self.signed_checkpoints)
         else:
             self._follow(line)
 
@@ -137,7 +137,7 @@ class Chains:
         if self.first_seq and (line.prev != self._prev or line.seq != self.seq + 1):
             self.problems.append(_describe_gap(line.where, line.seq, self.seq))
             if self._last is not None:
-                self.vouched.append(self._last.claim)
+                self.signed_checkpoints.append(self._last.claim)
         if not self.first_seq:
             self.first_seq = line.seq
             if (line.seq == 1) != (line.prev == _FIRST):
@@ -154,25 +154,25 @@ class _NamedChain:
         self._ahead: dict[int, Line] = {}
         self._recent: dict[int, str] = {}
 
-    def take(self, line: Line, problems: list[str], vouched: list[tuple[str, str, str]]) -> None:
+    def take(self, line: Line, problems: list[str], signed_checkpoints: list[tuple[str, str, str]]) -> None:
         before = self._recent.get(line.seq) or (self._ahead[line.seq].hash_ if line.seq in self._ahead else None)
         if before is not None or line.seq <= self.seen.last:
             if before != line.hash_:
                 problems.append(f"{line.where}: a different line has the same sequence number, {line.seq}")
-                vouched.append(line.claim)
+                signed_checkpoints.append(line.claim)
             return  # a duplicate
         self._ahead[line.seq] = line
         self._advance(problems)
         if len(self._ahead) > DISORDER_MAX:
-            self._skip(problems, vouched)
+            self._skip(problems, signed_checkpoints)
             self._advance(problems)
 
-    def finish(self, problems: list[str], vouched: list[tuple[str, str, str]]) -> None:
+    def finish(self, problems: list[str], signed_checkpoints: list[tuple[str, str, str]]) -> None:
         while self._ahead:
-            self._skip(problems, vouched)
+            self._skip(problems, signed_checkpoints)
             self._advance(problems)
         if self._last is not None:
-            vouched.append(self._last.claim)
+            signed_checkpoints.append(self._last.claim)
 
     def _advance(self, problems: list[str]) -> None:
         while (line := self._ahead.pop(self.seen.last + 1, None)) is not None:
@@ -185,12 +185,12 @@ class _NamedChain:
             self._recent[line.seq] = line.hash_
             self._recent.pop(line.seq - DISORDER_MAX, None)
 
-    def _skip(self, problems: list[str], vouched: list[tuple[str, str, str]]) -> None:
+    def _skip(self, problems: list[str], signed_checkpoints: list[tuple[str, str, str]]) -> None:
         """Treat the lines before the first buffered line as missing."""
         line = self._ahead[min(self._ahead)]
         if self._last is not None:
             problems.append(_describe_gap(line.where, line.seq, self.seen.last))
-            vouched.append(self._last.claim)
+            signed_checkpoints.append(self._last.claim)
         self.seen.last, self._last = line.seq - 1, None
 
 

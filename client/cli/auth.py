@@ -118,7 +118,7 @@ def enable(app: App, /, type_: str, path: str, description: str, local: bool, **
     if config := given_settings(settings):
         parameters["config"] = config
     app.write(f"sys/auth/{path}", parameters)
-    app.say(f"Enabled the {type_} auth method at auth/{path}/.")
+    app.print_message(f"Enabled the {type_} auth method at auth/{path}/.")
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -139,7 +139,7 @@ def tune(app: App, /, path: str, **settings: Any) -> None:
     if not parameters:
         raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
     app.write(f"sys/auth/{_strip_auth_prefix(path)}/tune", parameters)
-    app.say("Changed.")
+    app.print_message("Changed.")
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -157,7 +157,7 @@ def move(app: App, source: str, destination: str) -> None:
     """
     source, destination = _strip_auth_prefix(source), _strip_auth_prefix(destination)
     app.write("sys/remount", {"from": f"auth/{source}", "to": f"auth/{destination}"})
-    app.say(f"Moved to auth/{destination}/.")
+    app.print_message(f"Moved to auth/{destination}/.")
 
 
 @auth.command(cls=Command, context_settings=SETTINGS)
@@ -176,7 +176,7 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     path = _strip_auth_prefix(path)
     app.confirm(f"This revokes every token issued by auth/{path}/ and permanently destroys its data.", yes=yes)
     app.delete(f"sys/auth/{path}")
-    app.say("Disabled.")
+    app.print_message("Disabled.")
 
 
 @auth.command("help", cls=Command, context_settings=SETTINGS)

@@ -23,13 +23,13 @@ _NAMES = {
 }
 
 
-def show_auth(app: App, answer: LogicalResponse, field: str = "", *, heading: str = "") -> None:
+def show_auth(app: App, response: LogicalResponse, field: str = "", *, heading: str = "") -> None:
     """Print the token in a response, or one field of it."""
-    auth: Mapping[str, Any] = answer.auth or {}
+    auth: Mapping[str, Any] = response.auth or {}
     if field:
         app.show_field(named(auth), field)
         return
-    app.show(envelope(answer), lambda: heading + pairs(named(auth)))
+    app.show(envelope(response), lambda: heading + pairs(named(auth)))
 
 
 def named(auth: Mapping[str, Any]) -> dict[str, Any]:

@@ -70,13 +70,13 @@ def next_step(error: HoldfastError) -> str:
     return ""
 
 
-def asked(error: HoldfastError) -> str:
+def describe_tried_nodes(error: HoldfastError) -> str:
     """Return the nodes that were tried, or an empty string if the message already lists them."""
     nodes = str(error.details.get("asked", ""))
     return nodes if isinstance(error, _NODE_ERRORS) and nodes not in error.message else ""
 
 
-def tell(error: HoldfastError, chosen: Format) -> str:
+def format_for_stderr(error: HoldfastError, chosen: Format) -> str:
     """Format an error for standard error."""
     if chosen is Format.JSON:
         facts = {
@@ -90,7 +90,7 @@ def tell(error: HoldfastError, chosen: Format) -> str:
         }
         return to_json({"error": facts})
     lines = [f"Error: {plain(error.message)}"]
-    if nodes := asked(error):
+    if nodes := describe_tried_nodes(error):
         lines.append(f"Tried: {plain(nodes)}.")
     if step := next_step(error):
         lines.append(f"Next: {step}.")

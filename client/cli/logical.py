@@ -163,15 +163,15 @@ def path_of_api(app: App, client: Client, path: str, *, listed: bool = False) ->
 _KV2_PREFIXES = ("config/", "data/", "delete/", "destroy/", "metadata/", "subkeys/", "undelete/")
 
 
-def show_response(app: App, answer: LogicalResponse, field: str, *, done: str = "") -> None:
+def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "") -> None:
     """Print an engine's response. `done` is the message for a response without data."""
-    if answer.auth:  # a login
-        show_auth(app, answer, field)
+    if response.auth:  # a login
+        show_auth(app, response, field)
         return
-    rows = lease_rows(answer) | (answer.data or {})
+    rows = lease_rows(response) | (response.data or {})
     if field:
         app.show_field(rows, field)
         return
-    if answer.auth is not None:
-        rows |= {name: value for name, value in answer.auth.items() if value not in (None, "")}
-    app.show(envelope(answer), lambda: pairs(rows) if rows else done or "No data.")
+    if response.auth is not None:
+        rows |= {name: value for name, value in response.auth.items() if value not in (None, "")}
+    app.show(envelope(response), lambda: pairs(rows) if rows else done or "No data.")

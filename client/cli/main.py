@@ -16,7 +16,7 @@ from holdfast import installation
 from holdfast.client.cli.app import SETTINGS, App, Command, Group
 from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
-from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, show_usage, tell
+from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, format_for_stderr, show_usage
 from holdfast.client.cli.output import Format
 from holdfast.proto.errors import HoldfastError
 
@@ -122,7 +122,7 @@ def run(arguments: Sequence[str], app: App) -> int:
         click.echo(show_usage(error, _format(app)), err=True)
         return EXIT_LOCAL
     except HoldfastError as error:
-        click.echo(tell(error, _format(app)), err=True)
+        click.echo(format_for_stderr(error, _format(app)), err=True)
         return exit_code(error)
     except (click.Abort, KeyboardInterrupt):
         click.echo("Interrupted.", err=True)

@@ -121,7 +121,7 @@ def delete(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     """
     app.confirm(f"This permanently destroys everything in the namespace {path.strip('/')}/.", yes=yes)
     app.delete(_path(path))
-    app.say("Deleted.")
+    app.print_message("Deleted.")
 
 
 @namespace.command(cls=Command, context_settings=SETTINGS)
@@ -161,7 +161,7 @@ def unlock(app: App, path: str, unlock_key: str) -> None:
     """
     key = InputReader().read("the unlock key").strip() if unlock_key == "-" else unlock_key
     app.write(_lock_path("unlock", path), {"unlock_key": key} if key else None)
-    app.say("Unlocked.")
+    app.print_message("Unlocked.")
 
 
 def _path(path: str) -> str:

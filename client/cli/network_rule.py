@@ -108,7 +108,7 @@ def write(
     members = {"path": path, "cidrs": list(cidrs), "mode": mode, "description": description, "force": force}
     app.write(f"{_RULES}/rule/{name}", members)
     state = "enforced." if enforce else "staged: `holdfast network-rule report` shows what it would deny."
-    app.say(f"The rule {name} is {state}")
+    app.print_message(f"The rule {name} is {state}")
 
 
 @network_rule.command(cls=Command, context_settings=SETTINGS)
@@ -123,7 +123,7 @@ def promote(app: App, name: str, force: bool) -> None:  # noqa: FBT001
       holdfast network-rule promote app
     """
     app.write(f"{_RULES}/rule/{name}/promote", {"force": force})
-    app.say(f"The rule {name} is enforced.")
+    app.print_message(f"The rule {name} is enforced.")
 
 
 @network_rule.command(cls=Command, context_settings=SETTINGS)
@@ -139,7 +139,7 @@ def remove(app: App, name: str, force: bool) -> None:  # noqa: FBT001
       holdfast network-rule remove app
     """
     app.delete(f"{_RULES}/rule/{name}", {"force": force})
-    app.say("Removed.")
+    app.print_message("Removed.")
 
 
 @network_rule.command(cls=Command, context_settings=SETTINGS)
@@ -205,7 +205,7 @@ def close(app: App) -> None:
       holdfast network-rule close
     """
     app.delete(f"{_RULES}/break-glass")
-    app.say("The rules are enforced again.")
+    app.print_message("The rules are enforced again.")
 
 
 def _report_lines(reports: Iterable[Mapping[str, Any]], failed: Mapping[str, str]) -> Iterable[str]:

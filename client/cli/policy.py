@@ -75,7 +75,7 @@ def write(app: App, name: str, file: str) -> None:
     """
     text = _read(file)
     app.write(f"sys/policies/acl/{name.lower()}", {"policy": text})
-    app.say(f"The policy {name.lower()} is written and takes effect immediately.")
+    app.print_message(f"The policy {name.lower()} is written and takes effect immediately.")
 
 
 @policy.command(cls=Command, context_settings=SETTINGS)
@@ -100,13 +100,13 @@ def fmt(app: App, file: str) -> None:
     if file == "-":
         click.echo(formatted, nl=False)
     elif formatted == text:
-        app.say(f"{file} is already formatted.")
+        app.print_message(f"{file} is already formatted.")
     else:
         try:
             _replace(Path(file), formatted)
         except OSError as error:
             raise LocalError(f"cannot write {file}: {error.strerror}.", field="file") from None
-        app.say(f"Formatted {file}.")
+        app.print_message(f"Formatted {file}.")
 
 
 @policy.command(cls=Command, context_settings=SETTINGS)
@@ -123,7 +123,7 @@ def delete(app: App, name: str) -> None:
       holdfast policy delete web-app
     """
     app.delete(f"sys/policies/acl/{name.lower()}")
-    app.say("Deleted.")
+    app.print_message("Deleted.")
 
 
 @policy.command("why-denied", cls=Command, context_settings=SETTINGS)

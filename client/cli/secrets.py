@@ -80,7 +80,7 @@ def enable(
         parameters["config"] = config
     app.write(f"sys/mounts/{path}", parameters)
     version = f" version={engine_options['version']}" if type_ == "kv" else ""
-    app.say(f"Enabled the {type_}{version} secrets engine at {path}/.")
+    app.print_message(f"Enabled the {type_}{version} secrets engine at {path}/.")
 
 
 @secrets.command(cls=Command, context_settings=SETTINGS)
@@ -105,7 +105,7 @@ def tune(app: App, /, path: str, options: tuple[str, ...], **settings: Any) -> N
     if not parameters:
         raise LocalError("specify a setting to change, such as -description or -max-lease-ttl.", field="-description")
     app.write(f"sys/mounts/{path.strip('/')}/tune", parameters)
-    app.say("Changed.")
+    app.print_message("Changed.")
 
 
 @secrets.command(cls=Command, context_settings=SETTINGS)
@@ -122,7 +122,7 @@ def move(app: App, source: str, destination: str) -> None:
       holdfast secrets move team/web team/shop
     """
     app.write("sys/remount", {"from": source, "to": destination})
-    app.say(f"Moved to {destination.strip('/')}/.")
+    app.print_message(f"Moved to {destination.strip('/')}/.")
 
 
 @secrets.command(cls=Command, context_settings=SETTINGS)
@@ -138,7 +138,7 @@ def disable(app: App, path: str, yes: bool) -> None:  # noqa: FBT001
     """
     app.confirm(f"This permanently destroys everything under {path.strip('/')}/.", yes=yes)
     app.delete(f"sys/mounts/{path.strip('/')}")
-    app.say("Disabled.")
+    app.print_message("Disabled.")
 
 
 def _options(pairs: tuple[str, ...]) -> dict[str, str]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.errors import EXIT_LOCAL, tell
+from holdfast.client.cli.errors import EXIT_LOCAL, format_for_stderr
 from holdfast.client.cli.operator.seal_provider import health_facts, health_text
 from holdfast.client.cli.output import pairs, timestamp
 from holdfast.client.durations import format_duration
@@ -40,7 +40,7 @@ def status(app: App) -> None:
         with app.client(max_retries=0) as client:
             seal_status = client.sys.seal_status()
     except HoldfastError as error:
-        click.echo(tell(error, app.format), err=True)
+        click.echo(format_for_stderr(error, app.format), err=True)
         context.exit(EXIT_LOCAL)
     app.show(status_facts(seal_status), lambda: status_text(seal_status))
     if seal_status.sealed:

@@ -78,7 +78,7 @@ def token() -> None:
 @field_option
 @pass_app
 def create(
-    app: App, /, role: str, field: str, policies: tuple[str, ...], metadata: tuple[str, ...], **given: Any
+    app: App, /, role: str, field: str, policies: tuple[str, ...], metadata: tuple[str, ...], **arguments: Any
 ) -> None:
     """Create a child token of the current token.
 
@@ -89,20 +89,20 @@ def create(
     """
     parameters: dict[str, Any] = {
         "policies": list(policies),
-        "ttl": given["ttl"],
-        "period": given["period"],
-        "explicit_max_ttl": given["explicit_max_ttl"],
-        "num_uses": given["use_limit"],
-        "display_name": given["display_name"],
-        "id": given["chosen"],
+        "ttl": arguments["ttl"],
+        "period": arguments["period"],
+        "explicit_max_ttl": arguments["explicit_max_ttl"],
+        "num_uses": arguments["use_limit"],
+        "display_name": arguments["display_name"],
+        "id": arguments["chosen"],
         "meta": named_values(metadata, "metadata as name=value", field="-metadata"),
-        "no_default_policy": given["no_default_policy"] or None,
-        "type": given["type"],
-        "renewable": None if given["renewable"] else False,
+        "no_default_policy": arguments["no_default_policy"] or None,
+        "type": arguments["type"],
+        "renewable": None if arguments["renewable"] else False,
     }
-    if role and given["orphan"]:
+    if role and arguments["orphan"]:
         parameters["no_parent"] = True
-    path = f"auth/token/create/{role}" if role else ("auth/token/create-orphan" if given["orphan"] else _CREATE)
+    path = f"auth/token/create/{role}" if role else ("auth/token/create-orphan" if arguments["orphan"] else _CREATE)
     with app.client() as client:
         response = client.logical.write(
             path, {name: value for name, value in parameters.items() if value or value is False}
@@ -217,7 +217,7 @@ def revoke(
         else:
             path = "auth/token/revoke-orphan" if mode == "orphan" else "auth/token/revoke"
             client.logical.write(path, {"token": other})
-    app.say("Revoked.")
+    app.print_message("Revoked.")
 
 
 @token.command(cls=Command, context_settings=SETTINGS)
@@ -249,15 +249,15 @@ def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
     app.show(granted, lambda: ", ".join(granted))
 
 
-def _target_token(app: App, given: str | None, accessor: str, *, ask: bool = False) -> str:
+def _target_token(app: App, arguments: str | None, accessor: str, *, ask: bool = False) -> str:
     """Return the token that the command targets, or "" for the current token or an accessor."""
     if ask:
         return checked_token(hidden("Token (will be hidden): "))
-    if given is None:
+    if arguments is None:
         return ""
     if accessor:
         raise LocalError("specify the token or its accessor, not both.", field="-accessor")
-    if given == "-":
+    if arguments == "-":
         return checked_token(input_line())
     app.warn("the token is on the command line, where other users can see it. Use -accessor, or pass `-`.")
-    return checked_token(given)
+    return checked_token(arguments)

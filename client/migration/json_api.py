@@ -80,17 +80,17 @@ class JsonApi:
         Raises PermissionDenied, Unavailable after PATIENCE_S, or HoldfastError. No error contains the path."""
         began, pause = self._clock(), 0.25
         while True:
-            status, answer, asked_s = self._once(path, method)
+            status, response, asked_s = self._once(path, method)
             if status in (200, 204, 404):
                 self._patience_s = PATIENCE_S
-                return status, self._parsed(answer)
+                return status, self._parsed(response)
             if status in (401, 403):
                 raise PermissionDenied(f"the source denied the token access ({status})")
             if 300 <= status < 400:
                 raise Unavailable(f"{self.address} redirects ({status}): use the address of the active node")
             if status and status not in _PASSING:
                 raise HoldfastError(f"the source returned HTTP status {status}")
-            why = f"HTTP status {status}" if status else answer.decode()
+            why = f"HTTP status {status}" if status else response.decode()
             if self._clock() - began > self._patience_s:
                 raise Unavailable(f"the source {self.address} is unavailable: {why}")
             self._told(f"waiting for the source: {why}")
@@ -124,9 +124,9 @@ class JsonApi:
             ) from None
 
 
-def found(answer: tuple[int, Any]) -> Any:
+def found(response: tuple[int, Any]) -> Any:
     """Return the JSON of a response. Raises NotFound for 404."""
-    status, body = answer
+    status, body = response
     if status == 404:
         raise NotFound("the item no longer exists in the source")
     return body

@@ -97,7 +97,7 @@ class Inventory:
     refused: list[str] = field(default_factory=list)
 
     @contextmanager
-    def looking_into(self, name: str) -> Iterator[None]:
+    def record_refusal(self, name: str) -> Iterator[None]:
         """Record `name` as refused, and continue, if the enclosed code raises PermissionDenied."""
         try:
             yield

@@ -155,7 +155,7 @@ class VaultSource:
         while folders:
             folder = folders.pop()
             listed: list[str] = []
-            with contents.looking_into(f"{mount.path}{folder}"):
+            with contents.record_refusal(f"{mount.path}{folder}"):
                 listed = self._api.names(f"{base}{folder}".rstrip("/"))
             for name in listed:
                 if not name.endswith("/"):

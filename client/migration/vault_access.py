@@ -22,10 +22,10 @@ _BUILT_IN = frozenset({"root", "default"})
 
 def read(api: VaultApi, namespace: str, inventory: Inventory) -> None:
     """Add a namespace's policies and auth methods to the inventory. `namespace` is "" or ends with a slash."""
-    with inventory.looking_into(f"{namespace}sys/policies/acl"):
+    with inventory.record_refusal(f"{namespace}sys/policies/acl"):
         inventory.documents += _policies(api, namespace)
     methods: dict[str, Any] = {}
-    with inventory.looking_into(f"{namespace}sys/auth"):
+    with inventory.record_refusal(f"{namespace}sys/auth"):
         methods = api.read(f"{namespace}sys/auth")
     for path, method in sorted(methods.items()):
         if not isinstance(method, Mapping) or method.get("type") in ("token", "ns_token"):
@@ -40,7 +40,7 @@ def read(api: VaultApi, namespace: str, inventory: Inventory) -> None:
         inventory.documents.append(
             Document("auth method", place, f"{namespace}sys/auth/{path.rstrip('/')}", mount_data)
         )
-        with inventory.looking_into(place):
+        with inventory.record_refusal(place):
             members = list(_METHODS[type_](api, place))
             inventory.documents += members
             if members:

@@ -24,7 +24,7 @@ def read(api: VaultApi, namespace: str, path: str, description: str, inventory: 
     inventory.documents.append(
         Document("mount", mount, f"{namespace}sys/mounts/{path.rstrip('/')}", mount_data, ("type",))
     )
-    with inventory.looking_into(mount):
+    with inventory.record_refusal(mount):
         for name in api.names(f"{mount}keys"):
             key = f"{mount}keys/{name}"
             facts = api.read(key)

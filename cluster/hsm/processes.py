@@ -50,7 +50,7 @@ class Hsm:
         """Generate a non-extractable key. Return its public key in DER, or empty bytes for a symmetric key."""
         return await self._run(HsmRequest(operation="generate", label=label, id=which, type=kind), GENERATE_S)
 
-    async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:
+    async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:
         """Import a key, as PKCS #8 in DER or raw symmetric bytes. It cannot be extracted afterwards."""
         await self._run(HsmRequest(operation="import", label=label, id=which, type=kind, value=private), USE_S)
 
@@ -103,7 +103,7 @@ class Hsm:
         order = msgspec.structs.replace(order, seconds=seconds)
         try:
             async with asyncio.timeout(seconds), self._turns:
-                answer = await self._dispatch(order)
+                response = await self._dispatch(order)
         except TimeoutError:
             raise self._unavailable(f"it did not respond within {seconds:g} s") from None
         except _HsmUnavailable as problem:
@@ -111,7 +111,7 @@ class Hsm:
         if self._last_failure:
             _log.info("hsm_back")
             self._last_failure = ""
-        match answer.problem:
+        match response.problem:
             case "value":
                 raise InvalidArgument(
                     "decryption failed: the ciphertext was changed, or was created with another key or algorithm",
@@ -119,12 +119,12 @@ class Hsm:
                 )
             case "algorithm":
                 raise InvalidArgument(
-                    f"the HSM does not support this operation ({answer.message}): use another algorithm or key type",
+                    f"the HSM does not support this operation ({response.message}): use another algorithm or key type",
                     field="algorithm",
                 )
             case "import":
                 raise FailedPrecondition(
-                    f"the HSM does not allow importing this key ({answer.message}): generate the key in the"
+                    f"the HSM does not allow importing this key ({response.message}): generate the key in the"
                     " HSM, or import it without the HSM"
                 )
             case "key":
@@ -132,7 +132,7 @@ class Hsm:
                     "the HSM does not hold this version of the key: check that every node uses the same"
                     " token, or restore the token from its own backup"
                 )
-        return answer.data
+        return response.data
 
     def _unavailable(self, why: str) -> Unavailable:
         """Return the error for an unavailable HSM, and log the reason if it changed."""
@@ -149,12 +149,12 @@ class Hsm:
         while self._idle:
             process = self._idle.pop()
             try:
-                answer = await self._run_on(process, order)
+                response = await self._run_on(process, order)
             except _HsmUnavailable as problem:
                 _log.info("hsm_session_ended", problem=str(problem))
                 continue
-            if answer.problem != "key":
-                return answer
+            if response.problem != "key":
+                return response
             self._idle.remove(process)
             await kill(process)
         async with self._logging_in:
@@ -171,21 +171,21 @@ class Hsm:
         except OSError as error:
             raise _HsmUnavailable(f"its worker process could not be started ({error.strerror})") from None
         name = self._settings.token
-        answer = await self._exchange(process, Login(settings=self._settings, spent=self._spent.of(name)))
-        self._spent.remember(name, answer.spent)
-        if answer.problem:
+        response = await self._exchange(process, Login(settings=self._settings, spent=self._spent.of(name)))
+        self._spent.remember(name, response.spent)
+        if response.problem:
             await kill(process)
-            raise _HsmUnavailable(answer.message)
+            raise _HsmUnavailable(response.message)
         return process
 
     async def _run_on(self, process: Process, order: HsmRequest) -> HsmResponse:
         """Run a request on a worker. On failure, kill the worker and raise _HsmUnavailable."""
-        answer = await self._exchange(process, order)
-        if answer.problem == "away" or self._closed:
+        response = await self._exchange(process, order)
+        if response.problem == "away" or self._closed:
             await kill(process)
-            raise _HsmUnavailable(answer.message or "this node is sealed")
+            raise _HsmUnavailable(response.message or "this node is sealed")
         self._idle.append(process)
-        return answer
+        return response
 
     async def _exchange(self, process: Process, message: Login | HsmRequest) -> HsmResponse:
         """Send one message and read the response. Kill a worker that does not respond: its state is unknown."""
@@ -198,9 +198,9 @@ class Hsm:
             process.stdin.write(len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded)
             await process.stdin.drain()
             length = int.from_bytes(await process.stdout.readexactly(LENGTH_BYTES), "big")
-            answer = _answers.decode(await process.stdout.readexactly(length))
+            response = _answers.decode(await process.stdout.readexactly(length))
             answered = True
-            return answer
+            return response
         except (OSError, asyncio.IncompleteReadError, *MALFORMED):
             raise _HsmUnavailable("its worker process exited; check the PKCS#11 library") from None
         finally:

@@ -49,9 +49,9 @@ def main() -> None:
         if order is None:
             return
         signal.alarm(math.ceil(order.seconds) + _SPARE_S)
-        answer = run_operation(session, order)
-        _write(out, answer)
-        if answer.problem == "away":
+        response = run_operation(session, order)
+        _write(out, response)
+        if response.problem == "away":
             return
 
 
@@ -61,8 +61,8 @@ def _read(form: type[T]) -> T | None:
     return msgspec.msgpack.decode(sys.stdin.buffer.read(int.from_bytes(length, "big")), type=form) if length else None
 
 
-def _write(out: BinaryIO, answer: HsmResponse) -> None:
-    encoded = msgspec.msgpack.encode(answer)
+def _write(out: BinaryIO, response: HsmResponse) -> None:
+    encoded = msgspec.msgpack.encode(response)
     out.write(len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded)
     out.flush()
 

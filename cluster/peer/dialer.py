@@ -84,7 +84,7 @@ class Dialer:
                     ssl_handshake_timeout=self._limits.handshake_timeout_s,
                     ssl_shutdown_timeout=self._limits.close_s,
                 )
-                if not session.made and not session.ended:
+                if not session.established and not session.ended:
                     raise ConnectionResetError  # lost during the handshake
                 await session.opened
         except OSError as error:  # includes TimeoutError and ssl.SSLError

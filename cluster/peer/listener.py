@@ -132,7 +132,7 @@ class Listener:
             cause, detail = describe(error)
             self._refused(cause, host, detail)
             return
-        if not session.made:
+        if not session.established:
             self._refused(session.cause or "connection_lost", host, session.detail)
 
     def _refused(self, cause: str, host: str, detail: str) -> None:

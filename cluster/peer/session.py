@@ -150,7 +150,7 @@ class Session(asyncio.Protocol):
         self.address = ""
         """The peer's address, without its port."""
         self.kind: Kind | None = expect[1] if expect else None
-        self.made = False
+        self.established = False
         self.ended = False
         self.cause = ""
         self.detail = ""
@@ -246,7 +246,7 @@ class Session(asyncio.Protocol):
             self.abort("wrong_identity", f"the certificate names {self.peer!r}")
             return
         self._decoder = FrameDecoder(limit=self.kind.frame_bytes_max)
-        self.made = True
+        self.established = True
         self._owner.session_made(self)
 
     def data_received(self, data: bytes) -> None:
@@ -300,7 +300,7 @@ class Session(asyncio.Protocol):
         self._transport = None
         self._sessions.discard(self)
         self.closed.set()
-        if self.made:
+        if self.established:
             self._counters.closed[self.cause] += 1
             self._owner.session_closed(self)
 

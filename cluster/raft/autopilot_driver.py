@@ -33,7 +33,7 @@ class AutopilotDriver:
         """The configuration in effect."""
         return self._journal.configurations.current.autopilot or self._default
 
-    def look(self, leadership: Leadership, now_s: float) -> dict[str, ServerView]:
+    def observe(self, leadership: Leadership, now_s: float) -> dict[str, ServerView]:
         """Update autopilot with the members' current progress, and return the views that it was given."""
         views = self._views(leadership, now_s)
         leadership.autopilot.observe(now_s, self.config, views, self._journal.last_index)
@@ -44,7 +44,7 @@ class AutopilotDriver:
         config, pilot = self.config, leadership.autopilot
         if now_s >= self._due_s:
             self._due_s = now_s + PERIOD_S
-            views = self.look(leadership, now_s)
+            views = self.observe(leadership, now_s)
             if self._may_remove(leadership, now_s):
                 dead = pilot.to_remove(now_s, config, views)
                 if dead is not None:
@@ -77,7 +77,7 @@ class AutopilotDriver:
     def state(self, leadership: Leadership) -> AutopilotState:
         """Return the cluster's current autopilot state."""
         now_s, pilot = self._clock(), leadership.autopilot
-        views = self.look(leadership, now_s)
+        views = self.observe(leadership, now_s)
         members = self._journal.configurations.current.members
         servers = [
             ServerState(

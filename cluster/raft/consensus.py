@@ -153,7 +153,7 @@ class Consensus(Protocol):
         """Return whether this node is the leader. As cheap as `leader_id`."""
         ...
 
-    def reign(self) -> int:
+    def leader_term(self) -> int:
         """Return the current term if this node is a ready leader, otherwise 0. As cheap as `leader_id`."""
         ...
 
@@ -225,11 +225,11 @@ class Consensus(Protocol):
         """
         ...
 
-    def set_low_on_room(self, *, low: bool) -> None:
+    def set_low_on_disk(self, *, low: bool) -> None:
         """Set whether this node's free disk space is below its reserve. Reported in the next heartbeat response."""
         ...
 
-    def low_on_room(self) -> frozenset[str]:
+    def low_on_disk(self) -> frozenset[str]:
         """Return the connected followers that report low disk space. Empty unless this node is the leader."""
         ...
 

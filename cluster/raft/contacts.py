@@ -33,7 +33,7 @@ class Contacts:
         self._on_change = on_change
         self._sent: dict[str, str] = {}
         self._callers: dict[str, str] = {}
-        self._familiar: set[str] = set()
+        self._known_members: set[str] = set()
         self.addresses: Mapping[str, str] = {}
         """The addresses to dial, by node id."""
         self.guests: Collection[str] = ()
@@ -46,9 +46,9 @@ class Contacts:
             ids.update(member.node_id for member in self._configurations.previous.members)
         return ids
 
-    def is_familiar(self, node_id: str) -> bool:
+    def is_known_member(self, node_id: str) -> bool:
         """Return whether the local log or a leader lists the node."""
-        return node_id in self._familiar
+        return node_id in self._known_members
 
     def refresh(self) -> None:
         """Recompute the addresses to dial."""
@@ -60,7 +60,7 @@ class Contacts:
         if self._sent.items() <= named.items():
             self._sent = {}
         known = named | self._sent  # reported addresses come from newer logs
-        self._familiar = set(known)
+        self._known_members = set(known)
         addresses = self._callers | known
         addresses.pop(self._self_id, None)
         self.addresses = addresses
@@ -83,7 +83,7 @@ class Contacts:
     def call_back(self, node_id: str, address: str) -> None:
         """Dial a candidate that the local log does not list, to respond to it, until a leader makes contact."""
         room = node_id in self._callers or len(self._callers) < MEMBERS_MAX
-        if node_id not in self._familiar and address and self._callers.get(node_id) != address and room:
+        if node_id not in self._known_members and address and self._callers.get(node_id) != address and room:
             self._callers[node_id] = address
             self._on_change()
 

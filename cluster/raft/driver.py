@@ -175,7 +175,7 @@ class RaftDriver:
         self._on_left_behind = on_left_behind
         self._timing = timing or Timing()
         self._limits = limits or Limits()
-        self._eligible = self._low_on_room = False
+        self._eligible = self._low_on_disk = False
         self._has_led = False
         self._other_lineage = b""
         self._stopped = self._ended = False
@@ -222,7 +222,7 @@ class RaftDriver:
             on_replaced=self._replaced,
         )
         self._machine.set_eligible(eligible=self._eligible)
-        self._machine.low_on_room = self._low_on_room
+        self._machine.low_on_disk = self._low_on_disk
         self._machine.on_entries = self._entry_listener
         self._links.bind(
             on_message=lambda node_id, payload: self._guarded(partial(transport.receive, node_id, payload)),

@@ -44,7 +44,7 @@ class _Meta(msgspec.Struct, frozen=True, array_like=True):
     vote: str | None
     base: Position
     last_index: int
-    vouched: bool = True
+    log_complete: bool = True
     founded: bool = True
     owed_term: int = 0
     owed_index: int = 0
@@ -67,8 +67,8 @@ class Journal(LogEntries, JournalInterface):
     initial: the configuration in entry 1 of a new log. None creates an empty log, whose node waits to be contacted.
     stamp: returns the cluster time, in milliseconds, for entries appended through pysyncobj's `add`.
 
-    Raises Corruption if the stored log has a gap, a wrong digest or an unknown format, and Diverged if `condemn` has
-    marked it.
+    Raises Corruption if the stored log has a gap, a wrong digest or an unknown format, and Diverged if `mark_corrupt`
+    has marked it.
     """
 
     def __init__(self, store: Store, *, initial: Configuration | None) -> None:
@@ -76,7 +76,7 @@ class Journal(LogEntries, JournalInterface):
         self._store = store
         self._term = 0
         self._vote: str | None = None
-        self._vouched = self._founded = False
+        self._log_complete = self._founded = False
         self._owed = (0, 0)
         self._puts: dict[bytes, bytes] = {}
         self._deletes: dict[bytes, None] = {}
@@ -124,7 +124,7 @@ class Journal(LogEntries, JournalInterface):
             )
         self._begin_at(meta.base)
         self._term, self._vote = meta.term, meta.vote
-        self._vouched, self._founded = meta.vouched, meta.founded
+        self._log_complete, self._founded = meta.log_complete, meta.founded
         self._owed = (meta.owed_term, meta.owed_index)
         self.configurations = ConfigurationHistory(step)
         for key, value in self._store.scan(_LOG, _LOG_END):
@@ -196,20 +196,20 @@ class Journal(LogEntries, JournalInterface):
     # Voting flags (DESIGN.md, "Replaced disks")
 
     @property
-    def vouched(self) -> bool:
+    def log_complete(self) -> bool:
         """Whether the log is known to reflect all of this member's votes and acknowledgements. False for a new log."""
-        return self._vouched
+        return self._log_complete
 
-    def vouch(self) -> None:
+    def mark_log_complete(self) -> None:
         """Record that the log now reflects all of this member's votes and acknowledgements."""
-        if not self._vouched:
-            self._vouched = self._meta_changed = True
+        if not self._log_complete:
+            self._log_complete = self._meta_changed = True
             self._owed = (0, 0)
 
-    def owe(self, term: int, index: int) -> None:
+    def record_lost_acknowledged(self, term: int, index: int) -> None:
         """Record that the disk lost entries which this member acknowledged, up to `index`, to the leader of `term`."""
-        if self._vouched or self._owed != (term, index):
-            self._vouched, self._founded, self._owed = False, True, (term, index)
+        if self._log_complete or self._owed != (term, index):
+            self._log_complete, self._founded, self._owed = False, True, (term, index)
             self._meta_changed = True
 
     def owed(self, term: int) -> int:
@@ -226,7 +226,7 @@ class Journal(LogEntries, JournalInterface):
         if not self._founded:
             self._founded = self._meta_changed = True
 
-    def condemn(self) -> None:
+    def mark_corrupt(self) -> None:
         """Mark the state as corrupt, so that no node starts with this log again.
 
         The mark is durable on return, independently of pending changes. The caller stops the node. Raises
@@ -290,7 +290,7 @@ class Journal(LogEntries, JournalInterface):
             self._vote,
             self._base,
             self.last_index,
-            self._vouched,
+            self._log_complete,
             self._founded,
             *self._owed,
         )

@@ -67,7 +67,7 @@ class Leadership:
         self._transfer = Transfer.NONE
         self._transfer_deadline_s = 0.0
         self.transfer_target = ""
-        self.successor_was_asked = False
+        self.successor_notified = False
         """Whether the latest transfer sent TimeoutNow. If so, the target may campaign even after the transfer is
         aborted.
         """
@@ -275,7 +275,9 @@ class Leadership:
         previous = self._journal.at(progress.next - 1)
         if previous is None:
             return self._append(self._without_log(node_id), (), probe=True)
-        room = progress.has_room(window_bytes=self._limits.window_bytes, window_messages=self._limits.window_messages)
+        room = progress.window_is_open(
+            window_bytes=self._limits.window_bytes, window_messages=self._limits.window_messages
+        )
         probe = progress.mode is Mode.PROBE
         # Followers at the same position share one message, which is encoded only once.
         states = (self.comparison.sample.index, self.comparison.agreed.index)
@@ -326,7 +328,7 @@ class Leadership:
             return
         if reply.stamp > self._stamp or (reply.accepted and reply.index > self._journal.last_index):
             raise MalformedMessage("the peer acknowledged a round or an entry that was never sent")
-        progress.eligible, progress.low_on_room = reply.eligible, reply.low_on_room
+        progress.eligible, progress.low_on_disk = reply.eligible, reply.low_on_disk
         if reply.stamp > progress.stamp:
             progress.stamp, sent_s = reply.stamp, reply.stamp / _STAMPS_PER_S
             progress.contact_s = max(progress.contact_s, sent_s)
@@ -367,7 +369,7 @@ class Leadership:
     def begin_transfer(self, target: str, now_s: float) -> None:
         """Start a transfer: pause proposals until `target` has the whole log, then send it TimeoutNow."""
         self.transfer_target = target
-        self.successor_was_asked = False
+        self.successor_notified = False
         self._transfer = Transfer.CATCHING_UP
         self._transfer_deadline_s = now_s + self._timing.transfer_timeout_s
 
@@ -388,16 +390,16 @@ class Leadership:
             self.end_lease()
             if self._send(self.transfer_target, TimeoutNow(self._term)):
                 self._transfer = Transfer.ASKED
-                self.successor_was_asked = True
+                self.successor_notified = True
 
     @property
     def needs_snapshots(self) -> bool:
         """Whether any member needs entries that were compacted."""
         return any(progress.needs_snapshot for progress in self.progress.values())
 
-    def low_on_room(self) -> frozenset[str]:
+    def low_on_disk(self) -> frozenset[str]:
         """Return the connected members that report free disk space below their reserve."""
-        return frozenset(name for name, at in self.progress.items() if at.low_on_room and at.connected)
+        return frozenset(name for name, at in self.progress.items() if at.low_on_disk and at.connected)
 
     def successors(self) -> list[str]:
         """Return the voters that could become leader: connected and keeping up, the most up to date first."""

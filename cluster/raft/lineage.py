@@ -48,17 +48,17 @@ class PeerDecision(enum.Enum):
     """A recovery excluded this node: it must stop permanently."""
 
 
-def judge(own: bytes, peer: bytes, *, vouched: bool, has_led_or_heard: bool) -> PeerDecision:
+def judge(own: bytes, peer: bytes, *, log_complete: bool, has_led_or_heard: bool) -> PeerDecision:
     """Decide how to treat a peer, from its lineage (DESIGN.md, "Recovery from quorum loss").
 
-    vouched: `Journal.vouched`. A node without it does not vote and is catching up, so it is expected to be behind.
+    log_complete: `Journal.log_complete`. A node without it does not vote and is catching up, so it may be behind.
     has_led_or_heard: since this process started, it has been the leader or followed a leader other than this peer. Its
         cluster is then still working and the recovery was a mistake, which an operator must resolve.
     """
     match compare_lineages(own, peer):
         case LineageRelation.SAME | LineageRelation.BEHIND:
             return PeerDecision.SPEAK
-        case LineageRelation.AHEAD if not vouched:
+        case LineageRelation.AHEAD if not log_complete:
             return PeerDecision.FOUNDED
         case LineageRelation.AHEAD if not has_led_or_heard:
             return PeerDecision.LEFT_BEHIND

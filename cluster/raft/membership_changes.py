@@ -65,7 +65,7 @@ class MemberChanges:
             if (
                 progress is not None
                 and may_vote(node_id)
-                and progress.kept_up(leadership.commit, now_s, within_s=within_s)
+                and progress.finished_round_in_time(leadership.commit, now_s, within_s=within_s)
                 and progress.connected
             ):
                 _log.info("learner_promoted", member=node_id)

@@ -133,7 +133,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
     votes_held_ms: how long the sender withholds its vote after receiving the Append, and after a restart; 0 from a
         version that makes no such promise.
     owes: the `owed` index that the sender has recorded, while it does not vote for that reason.
-    low_on_room: the sender's free disk space is below its reserve.
+    low_on_disk: the sender's free disk space is below its reserve.
     """
 
     term: Count
@@ -145,7 +145,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
     state: StateMark = StateMark()
     votes_held_ms: Count = 0
     owes: Count = 0
-    low_on_room: bool = False
+    low_on_disk: bool = False
 
 
 class Commit(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):

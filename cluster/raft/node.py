@@ -90,7 +90,7 @@ class RaftNode(RaftDriver):
     def leads(self) -> bool:
         return self._machine is not None and self._machine.leadership is not None
 
-    def reign(self) -> int:
+    def leader_term(self) -> int:
         machine = self._machine
         return machine.term if machine is not None and machine.ready else 0
 
@@ -239,7 +239,7 @@ class RaftNode(RaftDriver):
         verdict = judge(
             self.lineage,
             lineage,
-            vouched=machine.log.vouched,
+            log_complete=machine.log.log_complete,
             has_led_or_heard=self._has_led or (machine.leader_contact_s > float("-inf") and machine.leader_id != peer),
         )
         if verdict is PeerDecision.FOUNDED:
@@ -271,14 +271,14 @@ class RaftNode(RaftDriver):
         if self._machine is not None:
             self._machine.set_eligible(eligible=eligible)
 
-    def set_low_on_room(self, *, low: bool) -> None:
-        self._low_on_room = low
+    def set_low_on_disk(self, *, low: bool) -> None:
+        self._low_on_disk = low
         if self._machine is not None:
-            self._machine.low_on_room = low
+            self._machine.low_on_disk = low
 
-    def low_on_room(self) -> frozenset[str]:
+    def low_on_disk(self) -> frozenset[str]:
         leadership = None if self._machine is None else self._machine.leadership
-        return frozenset() if leadership is None else leadership.low_on_room()
+        return frozenset() if leadership is None else leadership.low_on_disk()
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:
         machine = self._running()
@@ -389,7 +389,7 @@ class RaftNode(RaftDriver):
 
 def _transfer_timeout_error(leadership: Leadership | None) -> HoldfastError:
     """Return the error for a transfer that timed out. After TimeoutNow was sent, the transfer may still happen."""
-    if leadership is None or leadership.successor_was_asked:
+    if leadership is None or leadership.successor_notified:
         return OutcomeUnknown(
             "the leadership transfer was not confirmed in time and may still happen; check which node is the"
             " leader before you retry"

@@ -44,7 +44,7 @@ class Progress:
     contact_s: float = float("-inf")
     lease_until_s: float = float("-inf")
     eligible: bool = False
-    low_on_room: bool = False
+    low_on_disk: bool = False
     connected: bool = False
     lost_entries: bool = False
     owed: int = 0
@@ -65,7 +65,7 @@ class Progress:
         """Whether the follower has every entry that it acknowledged in this term."""
         return self.match >= self.owed and not self.lost_entries
 
-    def has_room(self, *, window_bytes: int, window_messages: int) -> bool:
+    def window_is_open(self, *, window_bytes: int, window_messages: int) -> bool:
         """Return whether entries may be sent now."""
         return (
             self.mode is Mode.PIPELINE
@@ -96,7 +96,7 @@ class Progress:
         while self._in_flight and self._in_flight[0][0] <= self.match:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
 
-    def kept_up(self, commit: int, now_s: float, *, within_s: float) -> bool:
+    def finished_round_in_time(self, commit: int, now_s: float, *, within_s: float) -> bool:
         """Return whether a catch-up round has just finished and took at most `within_s`.
 
         Rounds are consecutive, and the first call starts the first. The member does not have to reach the current

@@ -46,12 +46,12 @@ class QuorumContact:
         if self._proved:
             self.known_s = max(self.known_s, contact_s)
 
-    def had_while_leading(self, contact_s: float) -> None:
+    def record_leader_contact(self, contact_s: float) -> None:
         """Record the last quorum contact that this node had as the leader."""
         self.known_s = max(self.known_s, contact_s)
 
     @property
-    def asks(self) -> bool:
+    def needs_proof(self) -> bool:
         """Whether contact is still to be proved."""
         return not self._proved
 
@@ -59,11 +59,11 @@ class QuorumContact:
         """Return the id of the ReadIndex request to send now, or None."""
         return None if self._proved or now_s < self._due_s else self._question
 
-    def asked(self, now_s: float, *, sent: bool) -> None:
+    def record_request(self, now_s: float, *, sent: bool) -> None:
         """Schedule the next attempt after the request was sent or dropped."""
         self._due_s = now_s + (self._timing.quorum_timeout_s if sent else self._timing.heartbeat_s)
 
-    def is_asked_by(self, question: int) -> bool:
+    def owns_request(self, question: int) -> bool:
         """Return whether a request id belongs to a request that proves contact."""
         return question in self._asked_s or question == self._question
 

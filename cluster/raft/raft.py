@@ -96,7 +96,7 @@ class _CondemnOnCorruption:
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if isinstance(error, Corruption | Diverged):
-            self._journal.condemn()
+            self._journal.mark_corrupt()
 
 
 class Raft(Chassis):
@@ -157,7 +157,7 @@ class Raft(Chassis):
         self.failed: Fatal | None = None
         self.leadership: Leadership | None = None
         self.eligible = False
-        self.low_on_room = False
+        self.low_on_disk = False
         self._timing = timing
         self._limits = limits
         self._clock = clock
@@ -387,7 +387,7 @@ class Raft(Chassis):
             self.scrub.active
             or self._receiver.active
             or (self._sender is not None and self._sender.active)
-            or (self.role is Role.FOLLOWER and self._contact.asks and bool(self.leader_id))
+            or (self.role is Role.FOLLOWER and self._contact.needs_proof and bool(self.leader_id))
         )
         done = not self._maintenance_active and self.applied == self.log.last_index == self._compactor.held
         self._idle_at = self.applied if done else -1
@@ -420,7 +420,7 @@ class Raft(Chassis):
         4.1). Such a node is heard only while there is no leader contact, so that a removed node cannot disrupt the
         cluster.
         """
-        if self._contacts.is_familiar(node_id) or node_id == self.leader_id:
+        if self._contacts.is_known_member(node_id) or node_id == self.leader_id:
             return True
         return isinstance(message, Append | PreVote | Vote) and self.has_no_leader
 
@@ -659,7 +659,7 @@ class Raft(Chassis):
         self._reset_election_timer(self._clock())
         self.leader_id = ""
         founding = not (self.log.founded or transfer)
-        self.log.vouch()
+        self.log.mark_log_complete()
         self.set_role(Role.CANDIDATE)
         self.set_term(self.term + 1, self.node_id)
         self._campaign.begin(Phase.VOTE, self.term)
@@ -678,12 +678,12 @@ class Raft(Chassis):
     @property
     def _may_campaign(self) -> bool:
         log = self.log
-        return may_campaign(vouched=log.vouched, founded=log.founded, last_index=log.last_index)
+        return may_campaign(log_complete=log.log_complete, founded=log.founded, last_index=log.last_index)
 
     def _may_vote(self, message: PreVote | Vote) -> bool:
         log = self.log
         allowed = may_vote(
-            vouched=log.vouched, founded=log.founded, last_index=log.last_index, founding=message.founding
+            log_complete=log.log_complete, founded=log.founded, last_index=log.last_index, founding=message.founding
         )
         if not allowed:
             self._announce_new_disk()
@@ -765,7 +765,7 @@ class Raft(Chassis):
             up_to_date=self._is_up_to_date(message) and self._may_vote(message),
         )
         if granted:
-            self.log.vouch()
+            self.log.mark_log_complete()
             self.set_term(self.term, node_id)
             self._campaign.end()
             self._reset_election_timer(self._clock())
@@ -783,7 +783,7 @@ class Raft(Chassis):
             self._become_leader()
 
     def _on_timeout_now(self, node_id: str, message: TimeoutNow) -> None:
-        if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.vouched:
+        if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.log_complete:
             now_s = self._clock()
             # A request that was buffered during a process pause is read just after resuming.
             if self._disk_is_stalled(now_s) or now_s - self._resumed_s < 2 * self._timing.heartbeat_s:
@@ -825,7 +825,7 @@ class Raft(Chassis):
             self.log.note_founded()
         if message.owed and not self._matches_leader_to(message.owed):
             self._record_lost_entries(message.owed)
-        if not self.log.vouched and self.voted_for is None:
+        if not self.log.log_complete and self.voted_for is None:
             self.set_term(self.term, node_id)  # a previous disk may have voted in this term
         self._reporting.received(message.sample, message.agreed)
         own = self.machine.digest_at(message.sample.index)
@@ -836,8 +836,8 @@ class Raft(Chassis):
             reply = self._append_reply(message, accepted=False, index=verdict.index)
             self._reply(node_id, reply, settled=True)
             return
-        if not self.log.vouched and self._matches_leader_to(self.log.owed(self.term)):
-            self.log.vouch()
+        if not self.log.log_complete and self._matches_leader_to(self.log.owed(self.term)):
+            self.log.mark_log_complete()
             _log.info("new_disk_brought_up_to_date", member=self.node_id, last_index=self.log.last_index)
         if not message.contacts and verdict.index >= message.commit and node_id in self.log.configurations.peers:
             self._contacts.forget_sent()
@@ -853,7 +853,7 @@ class Raft(Chassis):
         return self.log.last.term == self.term and self.log.last_index >= index
 
     def _record_lost_entries(self, index: int) -> None:
-        if self.log.vouched:
+        if self.log.log_complete:
             _log.error(
                 "disk_forgot_acknowledged_entries",
                 member=self.node_id,
@@ -862,7 +862,7 @@ class Raft(Chassis):
                 advice="the disk was restored to an earlier state: this node does not vote until it has caught up,"
                 " which happens automatically",
             )
-        self.log.owe(self.term, index)
+        self.log.record_lost_acknowledged(self.term, index)
 
     def _append_reply(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
         rejected = 0 if accepted else message.prev_index
@@ -876,7 +876,7 @@ class Raft(Chassis):
             self._state_report(),
             int(self._timing.election_min_s * 1000),
             self.log.owed(self.term),
-            self.low_on_room,
+            self.low_on_disk,
         )
 
     def _reply(self, node_id: str, reply: AppendReply, *, settled: bool) -> None:
@@ -919,7 +919,7 @@ class Raft(Chassis):
                 advice="both nodes verify their records, and the one with a corrupt state stops; if neither does,"
                 " see docs/operations/damaged-node.md#replicas-that-differ",
             )
-        self.scrub.hasten(self._clock())
+        self.scrub.expedite(self._clock())
 
     # Follower: snapshots
 
@@ -1014,7 +1014,7 @@ class Raft(Chassis):
         if leadership is None:
             raise not_leader(self.leader_id)
         now_s = self._clock()
-        self.autopilot.look(leadership, now_s)
+        self.autopilot.observe(leadership, now_s)
         self._changes.begin(leadership, change, on_done, now_s=now_s, force=force)
         self._request_maintenance()
 
@@ -1073,7 +1073,7 @@ class Raft(Chassis):
     def _leadership_ended(self, ended: Leadership) -> None:
         self._changes.fail(outcome_unknown)
         self.restores.fail(outcome_unknown)
-        self._contact.had_while_leading(ended.quorum_contact_s(self._clock()))
+        self._contact.record_leader_contact(ended.quorum_contact_s(self._clock()))
         ended.rounds.abandon()
         if self._sender is not None:
             sender, self._sender = self._sender, None

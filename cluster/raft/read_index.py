@@ -68,7 +68,7 @@ class ReadIndexQueries:
         question = self._contact.question_due(now_s) if leader_id else None
         if question is not None:
             sent = self._send(leader_id, ReadIndex(self._term(), question, round=True))
-            self._contact.asked(now_s, sent=sent)
+            self._contact.record_request(now_s, sent=sent)
 
     def _ask(self, question: int) -> bool:
         """Send a request to the leader. Return False if the leader is unreachable."""
@@ -111,7 +111,7 @@ class ReadIndexQueries:
 
     def on_read_index_reply(self, _node_id: str, message: ReadIndexReply) -> None:
         """Handle a ReadIndex response."""
-        if self._contact.is_asked_by(message.question):
+        if self._contact.owns_request(message.question):
             self._contact.answered(message.question, message.index, self._clock())
         else:
             self._answered(message.question, message.index)

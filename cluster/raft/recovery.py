@@ -67,7 +67,7 @@ class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     members: tuple[Member, ...]
     promoting: tuple[str, ...]
     lineage: str
-    vouched: bool
+    log_complete: bool = msgspec.field(name="vouched")
     founded: bool
     runs: tuple[tuple[int, int], ...]
     digests: tuple[tuple[int, str], ...]
@@ -111,7 +111,7 @@ def survey(
         members=current.members,
         promoting=current.promoting,
         lineage=current.lineage.hex(),
-        vouched=journal.vouched,
+        log_complete=journal.log_complete,
         founded=journal.founded,
         runs=_runs(journal.base, entries),
         digests=tuple(
@@ -162,7 +162,7 @@ class Plan:
     """A recovery plan.
 
     best: the survivor that becomes the only voter.
-    standings: all survivors, the best first.
+    comparisons: all survivors, the best first.
     lost: the members in the best log that are not among the survivors; the recovery excludes them.
     committed: all entries up to this index are known to be committed, and are retained.
     may_lose: whether acknowledged entries may exist only on lost nodes.
@@ -171,7 +171,7 @@ class Plan:
     """
 
     best: Survivor
-    standings: tuple[SurvivorComparison, ...]
+    comparisons: tuple[SurvivorComparison, ...]
     lost: tuple[Member, ...]
     voters: int
     committed: int
@@ -180,7 +180,7 @@ class Plan:
     given_up_from: int = 0
 
     @property
-    def kept_to(self) -> int:
+    def last_retained_index(self) -> int:
         """The index of the last retained entry."""
         return self.given_up_from - 1 if self.given_up_from else self.best.last.index
 
@@ -189,7 +189,7 @@ class Plan:
         """The first and last index of the retained entries that no survivor knows to be committed. Their clients may
         have received OutcomeUnknown.
         """
-        return (self.committed + 1, self.kept_to) if self.kept_to > self.committed else None
+        return (self.committed + 1, self.last_retained_index) if self.last_retained_index > self.committed else None
 
     @property
     def lacking(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -197,8 +197,10 @@ class Plan:
         the only member, it could not fetch the file and would wait forever.
         """
         return tuple(
-            (sha256, tuple(sorted(s.survivor.node_id for s in self.standings if sha256 in s.survivor.files)))
-            for sha256 in dict.fromkeys(sha256 for index, sha256 in self.best.restores if index <= self.kept_to)
+            (sha256, tuple(sorted(s.survivor.node_id for s in self.comparisons if sha256 in s.survivor.files)))
+            for sha256 in dict.fromkeys(
+                sha256 for index, sha256 in self.best.restores if index <= self.last_retained_index
+            )
             if sha256 not in self.best.files
         )
 
@@ -216,9 +218,9 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     best = max(survivors, key=lambda survivor: (*survivor.rank, survivor.committed, survivor.node_id))
     _check_lineage(best, survivors)
     _check_histories(best, survivors)
-    standings = [_compare_with_best(survivor, best) for survivor in survivors]
+    comparisons = [_compare_with_best(survivor, best) for survivor in survivors]
     voters = [member.node_id for member in best.members if member.voter]
-    able = [s.node_id for s in survivors if s.node_id in voters and (s.vouched or not best.founded)]
+    able = [s.node_id for s in survivors if s.node_id in voters and (s.log_complete or not best.founded)]
     hopeless = _unavailable_restore(best, survivors)
     if is_majority(len(able), len(voters)) and not hopeless:
         raise FailedPrecondition(
@@ -233,7 +235,7 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     present = {survivor.node_id for survivor in survivors}
     return Plan(
         best=best,
-        standings=tuple(sorted(standings, key=lambda s: (s.survivor is not best, *_descending(s.survivor)))),
+        comparisons=tuple(sorted(comparisons, key=lambda s: (s.survivor is not best, *_descending(s.survivor)))),
         lost=tuple(member for member in best.members if member.node_id not in present),
         voters=len(voters),
         committed=max(survivor.committed for survivor in survivors),
@@ -404,7 +406,7 @@ def recover(
             payload=membership.encode(configuration),
         )
     )
-    journal.vouch()
+    journal.mark_log_complete()
     journal.note_founded()
     journal.sync()
     return configuration

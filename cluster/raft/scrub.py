@@ -50,7 +50,7 @@ class Scrub:
         self._timing = timing
         self._pass: _Pass | None = None
         self._due_s = now_s
-        self._doubted_s = float("-inf")
+        self._suspected_s = float("-inf")
         self._budget_bytes = 0.0
         self._budget_at_s = now_s
         self.scrubbed_index = 0
@@ -61,10 +61,10 @@ class Scrub:
         """Whether a pass is in progress."""
         return self._pass is not None
 
-    def hasten(self, now_s: float) -> None:
+    def expedite(self, now_s: float) -> None:
         """Schedule a pass as soon as the current one ends, because the state is suspect."""
-        if now_s - self._doubted_s >= DOUBT_PAUSE_S:
-            self._doubted_s = now_s
+        if now_s - self._suspected_s >= DOUBT_PAUSE_S:
+            self._suspected_s = now_s
             self._due_s = float("-inf")
 
     def abandon(self) -> None:

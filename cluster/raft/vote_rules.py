@@ -31,18 +31,18 @@ def grants_vote(*, asked_term: int, own_term: int, voted_for: str | None, candid
     return asked_term == own_term and voted_for in (None, candidate) and up_to_date
 
 
-def may_vote(*, vouched: bool, founded: bool, last_index: int, founding: bool) -> bool:
+def may_vote(*, log_complete: bool, founded: bool, last_index: int, founding: bool) -> bool:
     """Return whether this node may vote at all.
 
-    A log that is not `vouched` may lack earlier votes and acknowledgements, so it votes only to bootstrap a cluster,
+    Without `log_complete`, a log may lack earlier votes and acknowledgements, so it votes only to bootstrap a cluster,
     for a candidate that is also `founding`. A joining node, whose log is empty, never does.
     """
-    return vouched or (founding and not founded and last_index > 0)
+    return log_complete or (founding and not founded and last_index > 0)
 
 
-def may_campaign(*, vouched: bool, founded: bool, last_index: int) -> bool:
-    """Return whether this node may campaign: its log is `vouched`, or holds only the initial entry."""
-    return vouched or (not founded and last_index == 1)
+def may_campaign(*, log_complete: bool, founded: bool, last_index: int) -> bool:
+    """Return whether this node may campaign: its log is `log_complete`, or holds only the initial entry."""
+    return log_complete or (not founded and last_index == 1)
 
 
 class Campaign:

@@ -20,9 +20,9 @@ REMEMBERED_MAX = 1000
 class Canaries:
     """Writes and tracks canaries on the leader of a primary. A LeaderLoop calls `step`."""
 
-    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, runtime: Runtime) -> None:
+    def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._runtime = runtime
         self._end()
 
@@ -35,23 +35,23 @@ class Canaries:
 
     async def step(self) -> float:
         """Write a canary if one is due. Return the time until the next step."""
-        standing, status, now_s = self._standings.current, self._raft.status(), self._runtime.monotonic()
+        replication_state, status, now_s = self._state_tracker.current, self._raft.status(), self._runtime.monotonic()
         leads = status.leader_id == status.node_id and status.ready
-        if standing is None or not leads or not (standing.feeds and standing.secondaries):
+        if replication_state is None or not leads or not (replication_state.feeds and replication_state.secondaries):
             self._end()
             return EVERY_S
         if now_s >= self._due_s:
             self._due_s = now_s + EVERY_S
-            await self._send(standing)
+            await self._send(replication_state)
         return max(0.0, self._due_s - self._runtime.monotonic())
 
-    async def _send(self, standing: ReplicationState) -> None:
+    async def _send(self, replication_state: ReplicationState) -> None:
         self._leader = self._leader or self._runtime.random_bytes(8).hex()
         self._number += 1
         self._sent[self._number] = self._runtime.monotonic()
         if len(self._sent) > REMEMBERED_MAX:
             del self._sent[next(iter(self._sent))]
-        canary = msgspec.msgpack.encode(Canary(standing.epoch.id, self._leader, self._number))
+        canary = msgspec.msgpack.encode(Canary(replication_state.epoch.id, self._leader, self._number))
         await self._raft.propose(Batch(puts=(Put(CANARY_KEY, canary),)), timeout_s=COMMIT_S)
 
     def reported(self, secondary: str, canary: Canary | None) -> None:

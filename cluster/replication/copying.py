@@ -44,7 +44,7 @@ class FullCopy:
         self,
         raft: RaftNode,
         primary: RemotePrimary,
-        standing: ReplicationState,
+        replication_state: ReplicationState,
         progress: Progress,
         commit: Commit,
         *,
@@ -56,9 +56,9 @@ class FullCopy:
         self._held = held
         self._raft = raft
         self._primary = primary
-        self._epoch, self._name = standing.epoch.id, standing.secondary_id
-        self._shared_epoch = standing.shared_epochs[-1].id if standing.mode is Mode.DR else ""
-        self._first = FIRST_KEYS[standing.mode]
+        self._epoch, self._name = replication_state.epoch.id, replication_state.secondary_id
+        self._shared_epoch = replication_state.shared_epochs[-1].id if replication_state.mode is Mode.DR else ""
+        self._first = FIRST_KEYS[replication_state.mode]
         self._progress = progress
         self._commit = commit
         self._extent = b""
@@ -124,12 +124,12 @@ class FullCopy:
     def _from(self) -> int:
         return 0 if self._start is None else max(self._start.index, self._index_min)
 
-    def _read_at(self, place: wire.LogPosition) -> None:
-        self._start = self._start or place
-        if place.restored_at != self._start.restored_at:
+    def _read_at(self, position: wire.LogPosition) -> None:
+        self._start = self._start or position
+        if position.restored_at != self._start.restored_at:
             self._unsettled = None  # a restore at the primary affects every record
-        if self._latest is None or place.index > self._latest.index:
-            self._latest = place
+        if self._latest is None or position.index > self._latest.index:
+            self._latest = position
 
     async def _ask(self, name: str, question: wire.Compare | wire.Read, form: type[wire.M]) -> wire.M:
         return await self._primary.ask(name, replace(question, shared_epoch=self._shared_epoch), form)

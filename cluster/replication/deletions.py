@@ -65,21 +65,25 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
 class DeletionJournal:
     """Writes and prunes the journal on the leader."""
 
-    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker) -> None:
+    def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker) -> None:
         self._raft = raft
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._deferred: deque[Put] = deque()
         self._steps = 0
 
     def add_to(self, batch: Batch) -> Batch:
         """Add the journal records for a batch's deletions. If the batch has no space left, `step` writes them."""
-        standing = self._standings.current
-        if standing is None:
+        replication_state = self._state_tracker.current
+        if replication_state is None:
             return batch
         puts: list[Put] = []
-        if batch.deletes and standing.secondaries:
+        if batch.deletes and replication_state.secondaries:
             puts += self._encode(_OWN, [Deletion(key) for key in batch.deletes if key >= FIRST_KEY])
-        if batch.replicated is not None and standing.following is not None and standing.following.siblings:
+        if (
+            batch.replicated is not None
+            and replication_state.following is not None
+            and replication_state.following.siblings
+        ):
             # A deletion with revision 0 belongs to a copy or a rollback, not to a request.
             changes = (change for change in batch.replicated.changes if change.revision)
             received = [Deletion(key, change.revision) for change in changes for key in change.deletes]
@@ -97,7 +101,7 @@ class DeletionJournal:
 
         own_replicated: the revision that all of this cluster's secondaries have reached.
         received_replicated: the revision that all secondaries of this cluster's primary have reached."""
-        if not self._raft.reign():
+        if not self._raft.leader_term():
             self._deferred.clear()
             return PRUNE_EVERY_S
         while self._deferred:

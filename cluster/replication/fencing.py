@@ -30,8 +30,8 @@ def promotion_delay_s(stop_writes_after_s: int) -> float:
 class Fence:
     """Decides on the leader of a primary whether it may still act as one."""
 
-    def __init__(self, standings: ReplicationStateTracker, source: Source, runtime: Runtime) -> None:
-        self._standings = standings
+    def __init__(self, state_tracker: ReplicationStateTracker, source: Source, runtime: Runtime) -> None:
+        self._state_tracker = state_tracker
         self._source = source
         self._runtime = runtime
 
@@ -41,29 +41,33 @@ class Fence:
 
     def check_side_effects(self) -> None:
         """Raise Unavailable unless an operation on an external system ends before any promotion can."""
-        if self._standings.closed:
+        if self._state_tracker.closed:
             raise Unavailable("this cluster is a DR secondary, and does not change external systems: use the primary")
         self._check(lease_fraction=0.5)
 
     def alone_s(self) -> float:
         """Return the age of the newest state that a secondary is known to have. If there are DR secondaries, only they
         count."""
-        standing = self._standings.current
-        known = () if standing is None else standing.own_replicas() or standing.secondaries
+        replication_state = self._state_tracker.current
+        known = () if replication_state is None else replication_state.own_replicas() or replication_state.secondaries
         reports = (self._source.heard.get(entry.id) for entry in known)
         safe_s = max((entry.safe_s for entry in reports if entry is not None), default=float("-inf"))
         return self._runtime.monotonic() - safe_s
 
     def _check(self, lease_fraction: float) -> None:
-        standing = self._standings.current
-        if standing is None or standing.role is not Role.PRIMARY or not (limit_s := standing.stop_writes_after_s):
+        replication_state = self._state_tracker.current
+        if (
+            replication_state is None
+            or replication_state.role is not Role.PRIMARY
+            or not (limit_s := replication_state.stop_writes_after_s)
+        ):
             return
-        if not standing.awaiting_secondary and self.alone_s() > limit_s:
+        if not replication_state.awaiting_secondary and self.alone_s() > limit_s:
             raise Unavailable(
                 "stop-writes-after has stopped this primary, because no secondary is known to have all writes that are"
                 f" older than {limit_s} s: {_SEE_STATUS}"
             )
-        for secondary in _promotable(standing):
+        for secondary in _promotable(replication_state):
             if self._silent_s(secondary) > limit_s * lease_fraction:
                 raise Unavailable(
                     "stop-writes-after has stopped this primary, because a secondary has not reported for"
@@ -78,6 +82,8 @@ class Fence:
         return renewed_s if joined_s < 0 else min(renewed_s, joined_s)
 
 
-def _promotable(standing: ReplicationState) -> list[Secondary]:
+def _promotable(replication_state: ReplicationState) -> list[Secondary]:
     """Return the secondaries that can have this epoch's data. Those in `announce_to` are sent none."""
-    return [secondary for secondary in standing.secondaries if secondary.id not in standing.announce_to]
+    return [
+        secondary for secondary in replication_state.secondaries if secondary.id not in replication_state.announce_to
+    ]

@@ -9,12 +9,12 @@ REPORT_AGE_MAX_S = 5.0
 """A secondary reports once a second."""
 
 
-def check_heirs_are_current(replication: Replication, now_s: float) -> None:
+def check_dr_secondaries_current(replication: Replication, now_s: float) -> None:
     """Raise FailedPrecondition unless a recent report confirms every recorded heir.
 
     The primary learns that a secondary revoked an heir only from its reports. Without this check, a root key rotation
     would encrypt the new key to that heir."""
-    state = replication.standings.current
+    state = replication.state_tracker.current
     for secondary in () if state is None else state.secondaries:
         heard = replication.source.heard.get(secondary.id)
         reported = () if heard is None or now_s - heard.at_s > REPORT_AGE_MAX_S else heard.report.heirs

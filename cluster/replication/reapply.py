@@ -26,20 +26,20 @@ class Reapplier:
     def __init__(
         self,
         raft: RaftNode,
-        standings: ReplicationStateTracker,
+        state_tracker: ReplicationStateTracker,
         receiver: Receiver,
         source: Source,
         propose: Callable[..., Awaitable[Outcome]],
     ) -> None:
         self._raft = raft
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._receiver = receiver
         self._source = source
         self._propose = propose
 
     async def commit(self, batch: Batch) -> bool:
         """Commit a batch and wait until this cluster has the result. Returns False if a precondition failed."""
-        if not self._standings.closed:
+        if not self._state_tracker.closed:
             return isinstance(await self._propose(batch, timeout_s=COMMIT_S), Applied)
         proposed = await self._send(batch)
         try:
@@ -64,9 +64,11 @@ class Reapplier:
         return wire.encode(wire.Proposed(self._raft.state.last_revision))
 
     async def _send(self, batch: Batch) -> wire.Proposed:
-        primary, standing = self._receiver.primary, self._standings.following
-        if primary is not None and standing is not None:
-            request = wire.Propose(standing.secondary_id, standing.epoch.id, batch, int(COMMIT_S * 1000))
+        primary, replication_state = self._receiver.primary, self._state_tracker.following
+        if primary is not None and replication_state is not None:
+            request = wire.Propose(
+                replication_state.secondary_id, replication_state.epoch.id, batch, int(COMMIT_S * 1000)
+            )
             for node in primary.leader_first:
                 try:
                     proposed = await primary.ask_node(node, CALL, request, wire.Proposed, timeout_s=2 * COMMIT_S)

@@ -106,14 +106,14 @@ class Receiver:
         self,
         raft: RaftNode,
         network: OtherClusters,
-        standings: ReplicationStateTracker,
+        state_tracker: ReplicationStateTracker,
         total: ReplicatedTotal,
         runtime: Runtime,
     ) -> None:
         self._raft = raft
         self._total = total
         self._network = network
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._runtime = runtime
         self._primary: RemotePrimary | None = None
         self._woken: list[asyncio.Event] = []
@@ -129,24 +129,29 @@ class Receiver:
 
     async def step(self) -> float:
         """Copy from or follow the primary. Return the time until the next step."""
-        standing = self._standings.following
-        if standing is None or standing.promoting or standing.primary is None or not self._leads:
+        replication_state = self._state_tracker.following
+        if (
+            replication_state is None
+            or replication_state.promoting
+            or replication_state.primary is None
+            or not self._leads
+        ):
             await self._leave()
             return IDLE_S
-        primary = await self._reach(standing.primary)
+        primary = await self._reach(replication_state.primary)
         try:
             self._seen = self._raft.state.revision(BOOKMARK_KEY)
             bookmark = self.bookmark
-            if bookmark is None or self._must_copy(bookmark, standing):
-                await self._copy(primary, standing, bookmark)
+            if bookmark is None or self._must_copy(bookmark, replication_state):
+                await self._copy(primary, replication_state, bookmark)
             else:
-                await self._follow(primary, bookmark, standing.secondary_id)
+                await self._follow(primary, bookmark, replication_state.secondary_id)
         except PrimaryError as trouble:
             if str(trouble) != self.progress.trouble:
                 _log.warning("primary_trouble", message=str(trouble))
             self.progress.trouble = str(trouble)
             self.progress.state = "refused" if trouble.refused else "waiting"
-            if standing.mode is Mode.PERFORMANCE:
+            if replication_state.mode is Mode.PERFORMANCE:
                 await self._roll_back_if_stalled()
             return IDLE_S if trouble.refused else RETRY_DELAY_S
         except StateChanged:
@@ -208,13 +213,13 @@ class Receiver:
 
     @property
     def _leads(self) -> bool:
-        return bool(self._raft.reign())
+        return bool(self._raft.leader_term())
 
-    def _must_copy(self, bookmark: Bookmark, standing: ReplicationState) -> bool:
+    def _must_copy(self, bookmark: Bookmark, replication_state: ReplicationState) -> bool:
         return (
             not bookmark.digest
             or bookmark.copying
-            or bookmark.epoch != standing.epoch.id
+            or bookmark.epoch != replication_state.epoch.id
             or bookmark.restored_at != self._raft.state.restored_at
         )
 
@@ -232,24 +237,24 @@ class Receiver:
 
     # The copy
 
-    async def _copy(self, primary: RemotePrimary, standing: ReplicationState, before: Bookmark | None) -> None:
+    async def _copy(self, primary: RemotePrimary, replication_state: ReplicationState, before: Bookmark | None) -> None:
         self.progress.state = "copying"
         before = before or Bookmark(epoch="", usable=True, restored_at=self._raft.state.restored_at)
         if not before.held(self._raft.state.restored_at).behind:
             await self._forget_replaced()
         _log.info("replication_copies", primary=primary.site.name, node=primary.node)
-        copying = FullCopy(self._raft, primary, standing, self.progress, self.commit, before=before)
+        copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         bookmark = await copying.run()
         if bookmark.whole:
             await self._forget_replaced()
         _log.info("replication_copied", index=bookmark.index, records=self.progress.received)
 
     async def _apply_filter_change(self, primary: RemotePrimary, before: Bookmark, pulled: wire.Pulled) -> None:
-        standing = self._standings.following
-        assert standing is not None
+        replication_state = self._state_tracker.following
+        assert replication_state is not None
         self.progress.state = "copying"
         await self._forget_replaced()
-        copying = FullCopy(self._raft, primary, standing, self.progress, self.commit, before=before)
+        copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         await copying.apply_filter_change(before, pulled)
 
     async def _roll_back_if_stalled(self) -> None:
@@ -279,8 +284,12 @@ class Receiver:
         try:
             while True:
                 pulled = await prefetch
-                standing = self._standings.following
-                follows = standing is not None and standing.primary is not None and not standing.promoting
+                replication_state = self._state_tracker.following
+                follows = (
+                    replication_state is not None
+                    and replication_state.primary is not None
+                    and not replication_state.promoting
+                )
                 if self._raft.state.revision(BOOKMARK_KEY) != self._seen or not follows:
                     raise StateChanged  # a restore, another leader, or an operator who detached the primary
                 now_s = self._runtime.monotonic()
@@ -385,9 +394,9 @@ class Receiver:
 
     # Shared by the copy and the feed
 
-    async def commit(self, changes: Iterable[Change], place: wire.LogPosition, bookmark: Bookmark) -> None:
+    async def commit(self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark) -> None:
         """Commit the primary's changes with a new bookmark. Raises StateChanged and the errors of `propose`."""
-        await self._follow_feature_level(FeatureLevel(place.feature_level), may_lower=bookmark.copying)
+        await self._follow_feature_level(FeatureLevel(position.feature_level), may_lower=bookmark.copying)
         self._stalled_since_s = None
         keyring, changes = self._raft.state.get(KEYRING_KEY), tuple(changes)
         self._check_keyring(changes)
@@ -400,7 +409,7 @@ class Receiver:
         self._seen = await self._propose(
             Batch(
                 puts=(Put(BOOKMARK_KEY, encode(bookmark)),),
-                replicated=Replicated(changes, place.revision, place.restored_at),
+                replicated=Replicated(changes, position.revision, position.restored_at),
             )
         )
 
@@ -428,10 +437,10 @@ class Receiver:
         """Commit a batch and return its revision. Raise StateChanged if the state or the bookmark changed."""
         if batch.replicated is not None:
             batch = await self._retain_keyrings(batch, batch.replicated.changes)
-        standing = self._standings.following
-        if standing is None or standing.primary is None or standing.promoting:
+        replication_state = self._state_tracker.following
+        if replication_state is None or replication_state.primary is None or replication_state.promoting:
             raise StateChanged  # a rollback may be in progress
-        seen = Precondition(REPLICATION_STATE_KEY, self._standings.revision), Precondition(BOOKMARK_KEY, self._seen)
+        seen = Precondition(REPLICATION_STATE_KEY, self._state_tracker.revision), Precondition(BOOKMARK_KEY, self._seen)
         batch = replace(batch, preconditions=(*seen, *batch.preconditions))
         outcome = await self._raft.propose(batch, timeout_s=COMMIT_S)
         if not isinstance(outcome, Applied):

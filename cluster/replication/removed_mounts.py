@@ -31,15 +31,15 @@ class RemovedMounts:
     def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
         """On the primary: return whether a secondary may still have leases of mounts that were removed at or before a
         revision. At feature level 1 nothing waits, because a secondary that runs 0.2.0 never reports."""
-        standing = self._replication.standings.current
-        if standing is None or self._replication.receiver.state.feature_level < FeatureLevel.V0_3:
+        replication_state = self._replication.state_tracker.current
+        if replication_state is None or self._replication.receiver.state.feature_level < FeatureLevel.V0_3:
             return False
-        for secondary in standing.secondaries:
+        for secondary in replication_state.secondaries:
             if secondary.mode is not Mode.PERFORMANCE:
                 continue
             heard = self._replication.source.heard.get(secondary.id)
             released = None if heard is None else heard.report.released
-            if released is None or released.epoch != standing.epoch.id or released.revision < removed_at:
+            if released is None or released.epoch != replication_state.epoch.id or released.revision < removed_at:
                 return True
             if not set(mounts).isdisjoint(released.leased):
                 return True

@@ -66,14 +66,14 @@ class Replication:
         self._on_change = on_change
         self._runtime = runtime
         self._apart: dict[str, str] = {}  # the last error from each independently promoted cluster
-        self.standings = ReplicationStateTracker(raft, self._changed)
+        self.state_tracker = ReplicationStateTracker(raft, self._changed)
         self.total = ReplicatedTotal(raft)
-        self.canaries = Canaries(raft, self.standings, runtime)
-        self.source = Source(raft, self.standings, self.canaries, self.total, self.site, runtime)
-        self.fence = Fence(self.standings, self.source, runtime)
-        self.receiver = Receiver(raft, network, self.standings, self.total, runtime)
-        self.reporter = Reporter(raft, self.receiver, self.standings, self.site, self._reported, runtime)
-        self.transitions = Transitions(raft, self.standings, self.receiver, self.reporter, runtime)
+        self.canaries = Canaries(raft, self.state_tracker, runtime)
+        self.source = Source(raft, self.state_tracker, self.canaries, self.total, self.site, runtime)
+        self.fence = Fence(self.state_tracker, self.source, runtime)
+        self.receiver = Receiver(raft, network, self.state_tracker, self.total, runtime)
+        self.reporter = Reporter(raft, self.receiver, self.state_tracker, self.site, self._reported, runtime)
+        self.transitions = Transitions(raft, self.state_tracker, self.receiver, self.reporter, runtime)
         loops = {
             "replication": self.receiver.step,
             "replication reports": self.reporter.step,
@@ -84,10 +84,12 @@ class Replication:
             for name, step in loops.items()
         ]
         self._loops.append(LeaderLoop("replication epochs", self._settle, runtime=runtime, on_failure=on_failure))
-        self._deletions = DeletionJournal(raft, self.standings)
+        self._deletions = DeletionJournal(raft, self.state_tracker)
         self._siblings_reached = 0
-        self._loops.append(LeaderLoop("deletion journal", self._tend_journal, runtime=runtime, on_failure=on_failure))
-        self.reapplier = reapply.Reapplier(raft, self.standings, self.receiver, self.source, self.commit_write)
+        self._loops.append(
+            LeaderLoop("deletion journal", self._maintain_journal, runtime=runtime, on_failure=on_failure)
+        )
+        self.reapplier = reapply.Reapplier(raft, self.state_tracker, self.receiver, self.source, self.commit_write)
         network.serve_remote(reapply.CALL, self.reapplier.serve)
         for name, handler in self.source.calls.items():
             network.serve_remote(name, handler)
@@ -95,7 +97,7 @@ class Replication:
         network.serve_remote(wire.PROPOSE, self._propose)
         self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
         """Enforces and adapts the paths filters for a batch from a secondary with this id. Needs the keys."""
-        self.shared_writes = SharedWrites(raft, self.receiver, self.standings)
+        self.shared_writes = SharedWrites(raft, self.receiver, self.state_tracker)
         """Proposes the writes of a performance secondary."""
 
     def start(self) -> None:
@@ -103,7 +105,7 @@ class Replication:
         self._raft.on_replaced(lambda _keys: self._replaced())
         self._raft.on_role_change(lambda _status: self.receiver.wake())
         self.total.start()
-        self.standings.start()
+        self.state_tracker.start()
         for loop in self._loops:
             loop.start()
 
@@ -135,7 +137,7 @@ class Replication:
     @property
     def has_primary_data(self) -> bool:
         """False on a secondary that has not yet copied the data of its present primary's epoch."""
-        following, bookmark = self.standings.following, self.receiver.bookmark
+        following, bookmark = self.state_tracker.following, self.receiver.bookmark
         if following is None:
             return True
         return following.superseded is None and bookmark is not None and bookmark.epoch == following.epoch.id
@@ -143,9 +145,13 @@ class Replication:
     async def commit_write(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
         """Commit a batch of this cluster, with the changes to the paths filters that it requires. Raises as `check`."""
         self.check(batch)
-        if self.amend_filters is not None and self.standings.filters and max(batch.written, default=b"") >= FIRST_KEY:
+        if (
+            self.amend_filters is not None
+            and self.state_tracker.filters
+            and max(batch.written, default=b"") >= FIRST_KEY
+        ):
             batch, _ = await self.amend_filters(batch, "")
-        proposer = self.shared_writes if self.standings.secondary else self._raft
+        proposer = self.shared_writes if self.state_tracker.secondary else self._raft
         return await proposer.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
 
     def refuse(self) -> None:
@@ -156,31 +162,31 @@ class Replication:
 
     def check_whole(self) -> None:
         """Raise Unavailable on a secondary during a copy."""
-        if not self.standings.whole:
+        if not self.state_tracker.whole:
             self.transitions.check_whole()
 
     def check_serving(self) -> None:
         """Raise Unavailable on a performance secondary while a copy may affect any record."""
-        if self.standings.unsettled is None:
+        if self.state_tracker.unsettled is None:
             self.transitions.check_whole()
 
     def check_read(self, key: bytes) -> None:
         """Raise Unavailable for a record that a change of the paths filter is adding or removing."""
-        if (unsettled := self.standings.unsettled) and any(start <= key < end for start, end in unsettled):
+        if (unsettled := self.state_tracker.unsettled) and any(start <= key < end for start, end in unsettled):
             raise Unavailable("a change of the paths filter is being applied to this mount or namespace: retry shortly")
 
     def check(self, batch: Batch) -> None:
         """Raise Unavailable if this cluster may not propose the batch, because it is a secondary or a fenced primary.
         Writes of the cluster's own records are always allowed.
         """
-        standing = self.standings.current
-        if standing is None or all(key < FIRST_KEY and key != KEYRING_KEY for key in batch.written):
+        replication_state = self.state_tracker.current
+        if replication_state is None or all(key < FIRST_KEY and key != KEYRING_KEY for key in batch.written):
             return
-        if self.standings.closed:
+        if self.state_tracker.closed:
             self.refuse()
-        if not self.standings.whole and max(batch.written) >= FIRST_KEYS[Mode.PERFORMANCE]:
+        if not self.state_tracker.whole and max(batch.written) >= FIRST_KEYS[Mode.PERFORMANCE]:
             self.check_whole()  # a rollback of the copy would undo the write here
-        if self.standings.secondary and KEYRING_KEY in batch.written:
+        if self.state_tracker.secondary and KEYRING_KEY in batch.written:
             raise Unavailable("a secondary cannot rotate the data key: rotate it at the primary")
         self.fence.check_writes()
 
@@ -188,8 +194,8 @@ class Replication:
         """On the leader: raise FailedPrecondition if a retried request is older than this cluster's request records, so
         that its outcome is unknown.
         """
-        standing, now_ms = self.standings.current, self._raft.cluster_time_ms
-        parts = () if standing is None else (standing, standing.upstream)
+        replication_state, now_ms = self.state_tracker.current, self._raft.cluster_time_ms
+        parts = () if replication_state is None else (replication_state, replication_state.upstream)
         since_ms = max((part.requests_since_ms for part in parts if part is not None), default=0)
         if now_ms and now_ms - age_ms < since_ms:
             raise FailedPrecondition(
@@ -211,9 +217,9 @@ class Replication:
         self.receiver.wake()
         self._on_change()
 
-    def _trust(self, standing: ReplicationState | None) -> None:
+    def _trust(self, replication_state: ReplicationState | None) -> None:
         """Trust the CAs of all known clusters."""
-        sites = [] if standing is None else standing.known_sites()
+        sites = [] if replication_state is None else replication_state.known_sites()
         try:
             self._network.trust("\n".join(dict.fromkeys(site.authority for site in sites)))
         except (FailedPrecondition, ssl.SSLError) as error:
@@ -222,18 +228,20 @@ class Replication:
     def _replaced(self) -> None:
         """Reset after a restore or a Raft snapshot has replaced the state."""
         self.total.begin()
-        self.standings.refresh()
-        if self.standings.current is not None and self.standings.current.feeds:
+        self.state_tracker.refresh()
+        if self.state_tracker.current is not None and self.state_tracker.current.feeds:
             self.source.begin()
         self.receiver.wake()
 
     async def _reported(self, reported: wire.Reported) -> None:
         """Handle the primary's response to a report."""
-        await self.transitions.primary_says(reported)
-        self._siblings_reached = reported.replicated  # only now, because `primary_says` may retain journaled deletions
+        await self.transitions.apply_primary_report(reported)
+        self._siblings_reached = (
+            reported.replicated
+        )  # only now, because `apply_primary_report` may retain journaled deletions
 
-    async def _tend_journal(self) -> float:
-        following = self.standings.following
+    async def _maintain_journal(self) -> float:
+        following = self.state_tracker.following
         if following is not None and following.primary is None:
             own = received = 0  # superseded, or waiting for a primary: the journal has yet to be retained
         else:
@@ -245,35 +253,40 @@ class Replication:
 
     async def _settle(self) -> float:
         """On the leader: finish and announce promotions, and store what secondaries have reported."""
-        standing = self.standings.current
-        if standing is None or not self._raft.reign():
+        replication_state = self.state_tracker.current
+        if replication_state is None or not self._raft.leader_term():
             return ANNOUNCED_EVERY_S
-        part = standing.following
+        part = replication_state.following
         if part is not None and part.superseded is not None:
-            await self.transitions.put_away()
+            await self.transitions.retain_unsent()
         elif part is not None and part.promoting:
-            await self.transitions.go_on_promoting()
-        elif standing.role is Role.PRIMARY:
-            know = await asyncio.gather(*(self._announce(standing, name) for name in standing.announce_to))
+            await self.transitions.resume_promotion()
+        elif replication_state.role is Role.PRIMARY:
+            know = await asyncio.gather(
+                *(self._announce(replication_state, name) for name in replication_state.announce_to)
+            )
             if any(know):
-                await self.transitions.announced(list(compress(standing.announce_to, know)))
-            for secondary in standing.secondaries:
+                await self.transitions.announced(list(compress(replication_state.announce_to, know)))
+            for secondary in replication_state.secondaries:
                 heard = self.source.heard.get(secondary.id)
                 if heard is not None:
-                    await self.transitions.secondary_says(secondary.id, heard.report.site, heard.report.heirs)
-            if standing.awaiting_secondary and self.fence.alone_s() < standing.stop_writes_after_s / 2:
+                    await self.transitions.apply_secondary_report(secondary.id, heard.report.site, heard.report.heirs)
+            if (
+                replication_state.awaiting_secondary
+                and self.fence.alone_s() < replication_state.stop_writes_after_s / 2
+            ):
                 await self.transitions.secondary_caught_up()
         return ANNOUNCED_EVERY_S
 
-    async def _announce(self, standing: ReplicationState, name: str) -> bool:
+    async def _announce(self, replication_state: ReplicationState, name: str) -> bool:
         """Announce the promotion to the old primary or one of its secondaries. Return whether it was received."""
-        target = next((entry for entry in standing.secondaries if entry.id == name), None)
+        target = next((entry for entry in replication_state.secondaries if entry.id == name), None)
         if target is None:
             return True  # it has rejoined with a new token
         heard = self.source.heard.get(name)
-        if heard is not None and any(entry.id == standing.epoch.id for entry in heard.report.epochs):
+        if heard is not None and any(entry.id == replication_state.epoch.id for entry in heard.report.epochs):
             return True
-        history = epochs.for_announcement(standing.epochs)
+        history = epochs.for_announcement(replication_state.epochs)
         message = wire.Supersede(epochs=history, site=self.site(), secondary=target.id, mode=target.mode)
         remote = RemotePrimary(self._network, target.site, self._runtime.rng)
         try:
@@ -307,12 +320,12 @@ class Replication:
             return wire.encode(wire.Proposed(revision, conflict=outcome.key))
         return wire.encode(wire.Proposed(revision, duplicate=outcome.response))
 
-    async def _enforce_filter(self, asked: wire.Propose, batch: Batch, extent: Extent) -> Batch:
+    async def _enforce_filter(self, request: wire.Propose, batch: Batch, extent: Extent) -> Batch:
         """Return a secondary's batch, amended. Raise FailedPrecondition if it changes what the filter excludes."""
         # A write that found nothing to change names its mount in a precondition.
-        written = tuple(batch.written) or tuple(precondition.key for precondition in asked.batch.preconditions)
-        secondary = asked.secondary
-        if self.amend_filters is not None and self.standings.filters:
+        written = tuple(batch.written) or tuple(precondition.key for precondition in request.batch.preconditions)
+        secondary = request.secondary
+        if self.amend_filters is not None and self.state_tracker.filters:
             try:
                 batch, filters = await self.amend_filters(batch, secondary)
             except Sealed:
@@ -338,11 +351,13 @@ class Replication:
     def _check_known(self, caller: str, site: Site) -> None:
         """Reject a promoted cluster that this one does not replicate with. TLS alone accepts a revoked secondary
         whose CA is also another secondary's."""
-        standing = self.standings.current
-        if standing is None:
+        replication_state = self.state_tracker.current
+        if replication_state is None:
             return  # nothing to supersede
         _, proven, authority = caller.rpartition("@")
-        known = (known_site for known_site in standing.known_sites() if known_site.cluster_id == site.cluster_id)
+        known = (
+            known_site for known_site in replication_state.known_sites() if known_site.cluster_id == site.cluster_id
+        )
         if not any(not proven or authority in fingerprints(known_site.authority) for known_site in known):
             raise FailedPrecondition(
                 "the promoted cluster was revoked here, or never replicated with this cluster, so it does not supersede"

@@ -34,19 +34,19 @@ class Reporter:
         self,
         raft: RaftNode,
         receiver: Receiver,
-        standings: ReplicationStateTracker,
+        state_tracker: ReplicationStateTracker,
         site: Callable[[], Site],
         on_reported: OnReported,
         runtime: Runtime,
     ) -> None:
         self._raft = raft
         self._receiver = receiver
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._site = site
         self._on_reported = on_reported
         self._runtime = runtime
         self._stamps: dict[str, float] = {}
-        self._under_way: dict[str, asyncio.Task[wire.Reported | None]] = {}
+        self._in_flight: dict[str, asyncio.Task[wire.Reported | None]] = {}
         self._last_s = runtime.monotonic()
         self._silent_until_s = float("-inf")
         self.released: wire.Released | None = None
@@ -55,10 +55,14 @@ class Reporter:
 
     async def step(self) -> float:
         """Send a report if this node is the leader of a secondary. Return the time until the next step."""
-        current, standing, primary = self._standings.current, self._standings.following, self._receiver.primary
+        current, replication_state, primary = (
+            self._state_tracker.current,
+            self._state_tracker.following,
+            self._receiver.primary,
+        )
         now_s = self._runtime.monotonic()
-        if current is None or standing is None or primary is None:
-            if standing is None or standing.primary is not None or not self._raft.reign():
+        if current is None or replication_state is None or primary is None:
+            if replication_state is None or replication_state.primary is not None or not self._raft.leader_term():
                 self._last_s = now_s  # another node may have reported until now
             self._stamps.clear()
             await self.stop()
@@ -68,8 +72,8 @@ class Reporter:
             if bookmark is not None and not bookmark.whole:
                 bookmark = None  # a promotion would roll back to an earlier position
             report = wire.Report(
-                secondary=standing.secondary_id,
-                epochs=standing.epochs,
+                secondary=replication_state.secondary_id,
+                epochs=replication_state.epochs,
                 site=self._site(),
                 state=progress.state,
                 index=0 if bookmark is None else bookmark.index,
@@ -78,7 +82,7 @@ class Reporter:
                 canary=self._receiver.canary,
                 released=self.released,
                 supported_level=self.supported_level,
-                heirs=() if current is standing else tuple(one.site for one in current.secondaries),
+                heirs=() if current is replication_state else tuple(one.site for one in current.secondaries),
             )
             responses = await self._report_to_all(primary, report)
             newest = max(responses, key=lambda one: one.head, default=None)
@@ -91,16 +95,16 @@ class Reporter:
         completes, so that it does not delay the reports to the others.
         """
         for node in primary.nodes:
-            if node not in self._under_way:
-                self._under_way[node] = asyncio.ensure_future(self._report(primary, node, report))
-        await asyncio.wait(self._under_way.values(), timeout=IN_TIME_S)
-        done = [node for node, task in self._under_way.items() if task.done()]
-        responses = [self._under_way.pop(node).result() for node in done]
+            if node not in self._in_flight:
+                self._in_flight[node] = asyncio.ensure_future(self._report(primary, node, report))
+        await asyncio.wait(self._in_flight.values(), timeout=IN_TIME_S)
+        done = [node for node, task in self._in_flight.items() if task.done()]
+        responses = [self._in_flight.pop(node).result() for node in done]
         return [response for response in responses if response is not None]
 
     async def stop(self) -> None:
         """Cancel the reports in flight."""
-        pending, self._under_way = self._under_way, {}
+        pending, self._in_flight = self._in_flight, {}
         for task in pending.values():
             task.cancel()
         if pending:

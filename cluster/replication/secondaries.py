@@ -32,11 +32,15 @@ class Secondaries(ReplicationStateWriter):
         """Start the first epoch; do nothing on a primary. A performance secondary becomes a primary to its own DR
         secondaries.
         """
-        standing = self._standings.current
-        follows = standing is not None and standing.role is Role.SECONDARY and standing.mode is Mode.PERFORMANCE
-        if standing is None or (follows and mode is Mode.DR):
+        replication_state = self._state_tracker.current
+        follows = (
+            replication_state is not None
+            and replication_state.role is Role.SECONDARY
+            and replication_state.mode is Mode.PERFORMANCE
+        )
+        if replication_state is None or (follows and mode is Mode.DR):
             return await self._store(
-                ReplicationState(role=Role.PRIMARY, epochs=self._next((), after=0), upstream=standing)
+                ReplicationState(role=Role.PRIMARY, epochs=self._next((), after=0), upstream=replication_state)
             )
         return self._primary(mode)
 
@@ -49,12 +53,14 @@ class Secondaries(ReplicationStateWriter):
         mode: Mode = Mode.DR,
     ) -> bytes:
         """Store a single-use invitation and return its secret. An existing filter for this ID stays in force."""
-        standing = self._primary(mode)
+        replication_state = self._primary(mode)
         now_ms = self._runtime.now_ms()
-        valid = tuple(entry for entry in standing.invitations if entry.expires_ms > now_ms and entry.id != name)
-        if any(known.id == name for known in standing.secondaries):
+        valid = tuple(
+            entry for entry in replication_state.invitations if entry.expires_ms > now_ms and entry.id != name
+        )
+        if any(known.id == name for known in replication_state.secondaries):
             raise AlreadyExists("a secondary with this ID already exists: revoke it first, or choose another ID")
-        if len(valid) >= INVITATIONS_MAX or len(standing.secondaries) >= SECONDARIES_MAX:
+        if len(valid) >= INVITATIONS_MAX or len(replication_state.secondaries) >= SECONDARIES_MAX:
             raise FailedPrecondition(f"a primary has at most {SECONDARIES_MAX} secondaries: revoke one first")
         inherited = self.filter_of(name) or Filter()
         if inherited.active and mode is Mode.DR:
@@ -63,7 +69,7 @@ class Secondaries(ReplicationStateWriter):
                 " filter"
             )
         reserved = reserve_filters(
-            entry for entry in standing.invitations if entry.expires_ms <= now_ms and entry.id != name
+            entry for entry in replication_state.invitations if entry.expires_ms <= now_ms and entry.id != name
         )
         secret = self._runtime.random_bytes(SECRET_BYTES)
         invitation = Invitation(
@@ -74,13 +80,15 @@ class Secondaries(ReplicationStateWriter):
             mode=mode,
             filter=inherited,
         )
-        await self._store(replace(standing, invitations=(*reserved, *valid, invitation)))
+        await self._store(replace(replication_state, invitations=(*reserved, *valid, invitation)))
         return secret
 
     async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
         """Consume an invitation and register the secondary. Raises PermissionDenied."""
-        standing = self._primary()
-        invitation = next((i for i in standing.invitations if hmac.compare_digest(i.secret_hash, _hash(secret))), None)
+        replication_state = self._primary()
+        invitation = next(
+            (i for i in replication_state.invitations if hmac.compare_digest(i.secret_hash, _hash(secret))), None
+        )
         if invitation is None or invitation.expires_ms <= self._runtime.now_ms():
             raise PermissionDenied(
                 "the secondary token is invalid, expired or already used: generate a new one at the primary"
@@ -94,60 +102,60 @@ class Secondaries(ReplicationStateWriter):
         secondary = Secondary(
             id=invitation.id, site=site, since_ms=self._runtime.now_ms(), mode=invitation.mode, filter=invitation.filter
         )
-        invitations = tuple(entry for entry in standing.invitations if entry is not invitation)
-        others = tuple(entry for entry in standing.secondaries if entry.site.cluster_id != site.cluster_id)
-        invitations += reserve_filters(entry for entry in standing.secondaries if entry not in others)
-        await self._store(replace(standing, invitations=invitations, secondaries=(*others, secondary)))
+        invitations = tuple(entry for entry in replication_state.invitations if entry is not invitation)
+        others = tuple(entry for entry in replication_state.secondaries if entry.site.cluster_id != site.cluster_id)
+        invitations += reserve_filters(entry for entry in replication_state.secondaries if entry not in others)
+        await self._store(replace(replication_state, invitations=invitations, secondaries=(*others, secondary)))
         return secondary
 
     async def revoke(self, name: str, more: Batch | None = None) -> None:
         """Remove a secondary or its unused token. more: committed in the same batch."""
-        standing = self._primary()
-        secondaries = tuple(entry for entry in standing.secondaries if entry.id != name)
-        invitations = tuple(entry for entry in standing.invitations if entry.id != name)
-        if (secondaries, invitations) == (standing.secondaries, standing.invitations):
+        replication_state = self._primary()
+        secondaries = tuple(entry for entry in replication_state.secondaries if entry.id != name)
+        invitations = tuple(entry for entry in replication_state.invitations if entry.id != name)
+        if (secondaries, invitations) == (replication_state.secondaries, replication_state.invitations):
             raise NotFound("no secondary has this ID: see `holdfast operator replication status`")
-        holders: tuple[Secondary | Invitation, ...] = (*standing.secondaries, *standing.invitations)
+        holders: tuple[Secondary | Invitation, ...] = (*replication_state.secondaries, *replication_state.invitations)
         invitations += reserve_filters(entry for entry in holders if entry.id == name)
-        announce_to = tuple(entry for entry in standing.announce_to if entry != name)
+        announce_to = tuple(entry for entry in replication_state.announce_to if entry != name)
         await self._store(
-            replace(standing, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
+            replace(replication_state, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
         )
 
     async def filter(self, name: str, wanted: Filter) -> None:
         """Set the filter of a performance secondary or of its unused token. The secondary applies it after its next
         pull.
         """
-        standing = self._primary(Mode.PERFORMANCE)
-        updated = standing.with_filters({name: wanted})
-        if updated == standing and self.filter_of(name) != wanted:
+        replication_state = self._primary(Mode.PERFORMANCE)
+        updated = replication_state.with_filters({name: wanted})
+        if updated == replication_state and self.filter_of(name) != wanted:
             raise NotFound("no performance secondary has this ID: see `holdfast operator replication status`")
         await self._store(updated)
 
     def filter_of(self, name: str) -> Filter | None:
         """Return the filter of a performance secondary, or None if the ID is unknown."""
-        standing = self._standings.current
+        replication_state = self._state_tracker.current
         known: tuple[Secondary | Invitation, ...] = ()
-        if standing is not None:
-            known = (*standing.secondaries, *standing.invitations)
+        if replication_state is not None:
+            known = (*replication_state.secondaries, *replication_state.invitations)
         return next((holder.filter for holder in known if holder.id == name and holder.mode is Mode.PERFORMANCE), None)
 
     async def stop_writes_after(self, seconds: int) -> ReplicationState:
         """Set the fencing limit; 0 disables fencing."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
-    async def secondary_says(self, name: str, site: Site, heirs: tuple[Site, ...]) -> None:
+    async def apply_secondary_report(self, name: str, site: Site, heirs: tuple[Site, ...]) -> None:
         """Store a secondary's reported nodes and DR secondaries. One of those DR secondaries may have replaced it."""
-        standing = self._primary()
-        secondary = next((entry for entry in standing.secondaries if entry.id == name), None)
+        replication_state = self._primary()
+        secondary = next((entry for entry in replication_state.secondaries if entry.id == name), None)
         if secondary is None or site.cluster_id not in {
             entry.cluster_id for entry in (secondary.site, *secondary.heirs)
         }:
             return
         changed = replace(secondary, site=site, heirs=heirs)
         if changed != secondary:
-            secondaries = tuple(changed if entry is secondary else entry for entry in standing.secondaries)
-            await self._store(replace(standing, secondaries=secondaries))
+            secondaries = tuple(changed if entry is secondary else entry for entry in replication_state.secondaries)
+            await self._store(replace(replication_state, secondaries=secondaries))
 
 
 def _hash(secret: bytes) -> bytes:

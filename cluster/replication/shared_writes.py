@@ -78,10 +78,10 @@ def _half_committed() -> OutcomeUnknown:
 class SharedWrites:
     """Replaces `propose` and `duplicate_of` of Consensus on a node of a performance secondary."""
 
-    def __init__(self, raft: RaftNode, receiver: Receiver, standings: ReplicationStateTracker) -> None:
+    def __init__(self, raft: RaftNode, receiver: Receiver, state_tracker: ReplicationStateTracker) -> None:
         self._raft = raft
         self._receiver = receiver
-        self._standings = standings
+        self._state_tracker = state_tracker
 
     @property
     def reachable(self) -> bool:
@@ -140,7 +140,7 @@ class SharedWrites:
         """Return the recorded response of a request. The leader first completes a write of which only the shared part
         is committed, and raises OutcomeUnknown if it cannot."""
         response = self._raft.state.duplicate_of(request_key)
-        if response is not None or not self._raft.reign():
+        if response is not None or not self._raft.leader_term():
             return response
         recorded = self._raft.state.duplicate_of(_local_part_key(request_key))
         return None if recorded is None else await self._resume(recorded)
@@ -165,7 +165,7 @@ class SharedWrites:
 
     @property
     def _secondary_id(self) -> str:
-        following = self._standings.following
+        following = self._state_tracker.following
         return "" if following is None else following.secondary_id
 
     def _check_leads(self) -> None:
@@ -173,13 +173,13 @@ class SharedWrites:
             raise NotLeader("this node is not the leader", details={"leader_id": self._raft.leader_id()})
 
     async def _shared(self, batch: Batch, timeout_s: float) -> Outcome:
-        primary, standing = self._receiver.primary, self._standings.following
-        if primary is None or standing is None:
+        primary, replication_state = self._receiver.primary, self._state_tracker.following
+        if primary is None or replication_state is None:
             raise Unavailable(
                 "this secondary cannot write shared data without its primary, and is not connected to one: see"
                 " `holdfast operator replication status`"
             )
-        request = wire.Propose(standing.secondary_id, standing.epoch.id, batch, int(timeout_s * 1000))
+        request = wire.Propose(replication_state.secondary_id, replication_state.epoch.id, batch, int(timeout_s * 1000))
         proposed = await self._ask(primary, request, timeout_s)
         await self._receiver.reached(proposed.revision)
         if proposed.duplicate is not None:

@@ -66,14 +66,14 @@ class Source:
     def __init__(
         self,
         raft: RaftNode,
-        standings: ReplicationStateTracker,
+        state_tracker: ReplicationStateTracker,
         canaries: Canaries,
         total: ReplicatedTotal,
         site: Callable[[], Site],
         runtime: Runtime,
     ) -> None:
         self._raft = raft
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._canaries = canaries
         self._all = total
         self._site = site
@@ -146,34 +146,34 @@ class Source:
             )
         )
 
-    def _filter_change(self, asked: wire.Pull, caller: str, extent: Extent) -> wire.FilterChange | None:
-        if asked.extent in (None, extent.name):
+    def _filter_change(self, request: wire.Pull, caller: str, extent: Extent) -> wire.FilterChange | None:
+        if request.extent in (None, extent.name):
             return None
-        chosen = self._known(asked.secondary, caller)[1].filter
+        chosen = self._known(request.secondary, caller)[1].filter
         # The added records may need retained keyrings, which only a full copy brings.
-        if asked.extent != chosen.base or self._raft.state.revision(retained_keyrings.MARKER_KEY):
+        if request.extent != chosen.base or self._raft.state.revision(retained_keyrings.MARKER_KEY):
             return None
         return wire.FilterChange(chosen.added, extent.excluded_ranges())
 
-    async def _pace(self, asked: wire.Pull) -> None:
+    async def _pace(self, request: wire.Pull) -> None:
         """Delay the response if the previous one was just sent and the secondary is keeping up."""
-        early_s = self._answered_s.get(asked.secondary, float("-inf")) + PACE_S - self._runtime.monotonic()
-        if early_s > 0 and asked.wait_ms and self._head - asked.index < PACED_ENTRIES:
+        early_s = self._answered_s.get(request.secondary, float("-inf")) + PACE_S - self._runtime.monotonic()
+        if early_s > 0 and request.wait_ms and self._head - request.index < PACED_ENTRIES:
             await asyncio.sleep(early_s)
 
-    def _after(self, asked: wire.Pull, extent: Extent) -> BacklogPart | bool | None:
+    def _after(self, request: wire.Pull, extent: Extent) -> BacklogPart | bool | None:
         """Return the changes after the requested position; None if there are none yet, False if the position is
         unknown.
         """
         backlog = self._backlog
         if backlog is None:
             raise _no_primary()
-        if backlog.knows(asked.index, asked.digest):
+        if backlog.knows(request.index, request.digest):
             try:
-                return backlog.after(asked.index, extent, bytes_max=min(asked.bytes_max, PAGE_BYTES))
+                return backlog.after(request.index, extent, bytes_max=min(request.bytes_max, PAGE_BYTES))
             except InconsistentState:
                 return False
-        if asked.index > backlog.last and not self._leads:
+        if request.index > backlog.last and not self._leads:
             raise Unavailable("this node has not applied the requested log index yet: retry on another node")
         return False
 
@@ -228,7 +228,7 @@ class Source:
 
     async def _report(self, caller: str, payload: bytes) -> bytes:
         report = wire.decode(payload, wire.Report)
-        standing, _ = self._known(report.secondary, caller)
+        replication_state, _ = self._known(report.secondary, caller)
         now_s = self._runtime.monotonic()
         before = self.heard.get(report.secondary)
         safe_s = float("-inf") if before is None else before.safe_s
@@ -242,29 +242,34 @@ class Source:
         return wire.encode(
             wire.Reported(
                 stamp=now_s,
-                epochs=standing.epochs,
+                epochs=replication_state.epochs,
                 site=self._site(),
                 head=self._head,
-                stop_writes_after_s=standing.stop_writes_after_s,
-                upstream=standing.upstream,
+                stop_writes_after_s=replication_state.stop_writes_after_s,
+                upstream=replication_state.upstream,
                 replicated=self.replicated_revision(),
-                reserved_filters=reserve_filters(standing.invitations),
-                siblings=tuple(secondary for secondary in standing.secondaries if secondary.id != report.secondary),
+                reserved_filters=reserve_filters(replication_state.invitations),
+                siblings=tuple(
+                    secondary for secondary in replication_state.secondaries if secondary.id != report.secondary
+                ),
             )
         )
 
     def replicated_revision(self) -> int:
         """The revision that all secondaries are known to have reached."""
-        standing = self._standings.current
-        reports = [self.heard.get(secondary.id) for secondary in (() if standing is None else standing.secondaries)]
+        replication_state = self._state_tracker.current
+        reports = [
+            self.heard.get(secondary.id)
+            for secondary in (() if replication_state is None else replication_state.secondaries)
+        ]
         revisions = (0 if heard is None else heard.report.revision for heard in reports)
         return min(revisions, default=self._raft.state.last_revision)
 
     def _known(self, name: str, caller: str) -> tuple[ReplicationState, Secondary]:
-        standing = self._standings.current
-        if standing is None or not standing.feeds:
+        replication_state = self._state_tracker.current
+        if replication_state is None or not replication_state.feeds:
             raise _no_primary()
-        secondary = next((known for known in standing.secondaries if known.id == name), None)
+        secondary = next((known for known in replication_state.secondaries if known.id == name), None)
         if secondary is None:
             raise FailedPrecondition(
                 "the primary does not know this secondary, which may have been revoked: see the primary's"
@@ -276,31 +281,33 @@ class Source:
             raise FailedPrecondition(
                 "the secondary with this ID is another cluster: see the primary's replication status"
             )
-        return standing, secondary
+        return replication_state, secondary
 
-    def check(self, asked: wire.Pull | wire.Compare | wire.Read | wire.Propose, caller: str, index: int = 0) -> Extent:
+    def check(
+        self, request: wire.Pull | wire.Compare | wire.Read | wire.Propose, caller: str, index: int = 0
+    ) -> Extent:
         """Authorize a secondary's request and return its extent. caller: the authenticated node. Raises
         FailedPrecondition or Unavailable.
         """
-        standing, secondary = self._known(asked.secondary, caller)
-        check_secondary_level(asked.supported_level, self._raft.state.feature_level)
-        if standing.epoch.id != asked.epoch:
+        replication_state, secondary = self._known(request.secondary, caller)
+        check_secondary_level(request.supported_level, self._raft.state.feature_level)
+        if replication_state.epoch.id != request.epoch:
             raise FailedPrecondition(
                 "this secondary belongs to a different epoch, because a cluster has been promoted since it last"
                 " replicated"
             )
-        if isinstance(asked, wire.Compare | wire.Read) and asked.shared_epoch not in (
+        if isinstance(request, wire.Compare | wire.Read) and request.shared_epoch not in (
             "",
-            standing.shared_epochs[-1].id,
+            replication_state.shared_epochs[-1].id,
         ):
             # The secondary learns of the promotion with its next report, and retains its data before it copies.
             raise Unavailable("this cluster now follows a promoted cluster: the copy starts after the next report")
-        if standing.stop_writes_after_s and secondary.id in standing.announce_to:
+        if replication_state.stop_writes_after_s and secondary.id in replication_state.announce_to:
             # With this epoch's data it could be promoted, and the fence does not count it yet.
             raise Unavailable("the primary has not yet recorded that this secondary follows it: wait a few seconds")
         if self._raft.state.applied.index < index:
             raise Unavailable("this node has not applied the requested log index yet: retry on another node")
-        if not self._standings.whole:
+        if not self._state_tracker.whole:
             raise Unavailable("this cluster is receiving a copy from its own primary: retry when the copy has finished")
         return extent_of(secondary.mode, secondary.filter)
 
@@ -323,8 +330,8 @@ class Source:
     def _leads(self) -> bool:
         return self._raft.leader_id() == self._raft.status().node_id
 
-    def _sent(self, answer: wire.Pulled | wire.Compared | wire.Records) -> bytes:
-        encoded = wire.encode(answer)
+    def _sent(self, response: wire.Pulled | wire.Compared | wire.Records) -> bytes:
+        encoded = wire.encode(response)
         self.sent_bytes += len(encoded)
         return encoded
 

@@ -74,22 +74,22 @@ class ReplicationStateTracker:
         before, self.revision = self.current, revision
         self.current = None if record is None else decode(record.value, ReplicationState)
         self.filters = {} if self.current is None or self.secondary else _active_filters(self.current)
-        self._look()
+        self._poll()
         self._on_change(before, self.current)
 
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
         if REPLICATION_STATE_KEY in changed:
             self.refresh()
         elif self.secondary and BOOKMARK_KEY in changed:
-            self._look()
+            self._poll()
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         record = self._raft.state.get(BOOKMARK_KEY) if self.secondary else None
         bookmark = None if record is None else decode(record.value, Bookmark)
         self.whole = bookmark is None or bookmark.whole
         self.unsettled = () if bookmark is None or bookmark.whole else bookmark.unsettled
 
 
-def _active_filters(standing: ReplicationState) -> dict[str, Filter]:
-    holders: tuple[Secondary | Invitation, ...] = (*standing.invitations, *standing.secondaries)
+def _active_filters(replication_state: ReplicationState) -> dict[str, Filter]:
+    holders: tuple[Secondary | Invitation, ...] = (*replication_state.invitations, *replication_state.secondaries)
     return {holder.id: holder.filter for holder in holders if holder.filter.active}

@@ -34,34 +34,38 @@ COMMIT_S = 10.0
 class ReplicationStateWriter:
     """Writes the replication state on the leader. Methods raise NotLeader and the other errors of `propose`."""
 
-    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, runtime: Runtime) -> None:
+    def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._runtime = runtime
 
     def _primary(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Return the state, or raise FailedPrecondition unless this cluster can be a primary for `mode`."""
-        standing = self._standings.current
-        if standing is not None and (part := standing.part(mode)) is not None and part is standing.upstream:
+        replication_state = self._state_tracker.current
+        if (
+            replication_state is not None
+            and (part := replication_state.part(mode)) is not None
+            and part is replication_state.upstream
+        ):
             raise FailedPrecondition("this cluster is a performance secondary, so it can have only DR secondaries")
-        if standing is None or standing.role is not Role.PRIMARY:
+        if replication_state is None or replication_state.role is not Role.PRIMARY:
             raise FailedPrecondition(
                 "this cluster is not a primary: run `holdfast operator replication enable-primary`, or"
                 " `promote` on a secondary"
             )
-        return standing
+        return replication_state
 
     def _secondary(self, mode: Mode) -> tuple[ReplicationState, ReplicationState]:
         """Return the state and its secondary part, or raise FailedPrecondition unless this is a secondary of `mode`."""
-        standing = self._standings.current
-        part = None if standing is None else standing.following
-        if standing is None or part is None:
+        replication_state = self._state_tracker.current
+        part = None if replication_state is None else replication_state.following
+        if replication_state is None or part is None:
             raise FailedPrecondition("this cluster is not a secondary: see `holdfast operator replication status`")
         if part.mode is not mode:
             raise FailedPrecondition(
                 f"this cluster is a {part.mode.value} secondary: use the paths under sys/replication/{part.mode.value}/"
             )
-        return standing, part
+        return replication_state, part
 
     def _next(self, before: Sequence[Epoch], *, after: int) -> tuple[Epoch, ...]:
         return epochs.successor(before, after=after, random_bytes=self._runtime.random_bytes)
@@ -81,10 +85,10 @@ class ReplicationStateWriter:
         replaced = (REPLICATION_STATE_KEY, BOOKMARK_KEY)
         return Batch(puts=tuple(Put(key, value) for key, value in own.items() if key not in replaced))
 
-    async def _store(self, standing: ReplicationState, more: Batch | None = None) -> ReplicationState:
+    async def _store(self, replication_state: ReplicationState, more: Batch | None = None) -> ReplicationState:
         more = more or Batch()
-        await self._commit(replace(more, puts=(Put(REPLICATION_STATE_KEY, encode(standing)), *more.puts)))
-        return standing
+        await self._commit(replace(more, puts=(Put(REPLICATION_STATE_KEY, encode(replication_state)), *more.puts)))
+        return replication_state
 
     async def _commit(self, batch: Batch) -> None:
         if batch.replicated is not None:  # rolling back a copy also rolls back the keyring
@@ -92,7 +96,7 @@ class ReplicationStateWriter:
                 put.key: put for puts in retention_puts(self._raft.state, batch.replicated.changes) for put in puts
             }
             batch = replace(batch, puts=(*batch.puts, *retention.values()))
-        seen = Precondition(REPLICATION_STATE_KEY, self._standings.revision)
+        seen = Precondition(REPLICATION_STATE_KEY, self._state_tracker.revision)
         outcome = await self._raft.propose(
             replace(batch, preconditions=(seen, *batch.preconditions)), timeout_s=COMMIT_S
         )

@@ -59,12 +59,12 @@ class Transitions(Secondaries):
     def __init__(
         self,
         raft: RaftNode,
-        standings: ReplicationStateTracker,
+        state_tracker: ReplicationStateTracker,
         receiver: Receiver,
         reporter: Reporter,
         runtime: Runtime,
     ) -> None:
-        super().__init__(raft, standings, runtime)
+        super().__init__(raft, state_tracker, runtime)
         self._receiver = receiver
         self._reporter = reporter
         self._promotion = asyncio.Lock()
@@ -73,23 +73,23 @@ class Transitions(Secondaries):
 
     async def disable(self, mode: Mode = Mode.DR) -> None:
         """Disable one replication mode, in either role. The data is kept; an unfinished copy is rolled back."""
-        following = self._standings.following
-        if following is not None and following.mode is mode and not self._standings.whole:
+        following = self._state_tracker.following
+        if following is not None and following.mode is mode and not self._state_tracker.whole:
             self._held(following, force=True)
             await self.forget_primary(mode)
-        standing = self._standings.current
-        part = None if standing is None else standing.part(mode)
-        if standing is None or part is None:
+        replication_state = self._state_tracker.current
+        part = None if replication_state is None else replication_state.part(mode)
+        if replication_state is None or part is None:
             raise FailedPrecondition("replication of this mode is not enabled on this cluster")
         if part.role is Role.SECONDARY:
             self.check_whole()
-            remaining = None if part is standing else replace(standing, upstream=None)
+            remaining = None if part is replication_state else replace(replication_state, upstream=None)
             deletes: tuple[bytes, ...] = (BOOKMARK_KEY,)
         else:
-            others = tuple(entry for entry in standing.secondaries if entry.mode is not mode)
-            invited = tuple(entry for entry in standing.invitations if entry.mode is not mode)
-            reduced = replace(standing, secondaries=others, invitations=invited, announce_to=())
-            remaining, deletes = reduced if others or invited else standing.upstream, ()
+            others = tuple(entry for entry in replication_state.secondaries if entry.mode is not mode)
+            invited = tuple(entry for entry in replication_state.invitations if entry.mode is not mode)
+            reduced = replace(replication_state, secondaries=others, invitations=invited, announce_to=())
+            remaining, deletes = reduced if others or invited else replication_state.upstream, ()
         if remaining is None:
             await self._commit(Batch(deletes=(REPLICATION_STATE_KEY, *deletes)))
         else:
@@ -97,16 +97,16 @@ class Transitions(Secondaries):
 
     async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Stop accepting writes and become a secondary without a primary. Secondaries still receive the last writes."""
-        standing = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
+        replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
         state, fence = self._raft.state, self._fence(mode)
         here = Bookmark(
-            epoch=standing.epoch.id,
+            epoch=replication_state.epoch.id,
             usable=True,
             revision=state.last_revision,
             restored_at=state.restored_at,
-            requests_since_ms=standing.requests_since_ms,
+            requests_since_ms=replication_state.requests_since_ms,
         )
-        return await self._store(standing, replace(fence, puts=(*fence.puts, Put(BOOKMARK_KEY, encode(here)))))
+        return await self._store(replication_state, replace(fence, puts=(*fence.puts, Put(BOOKMARK_KEY, encode(here)))))
 
     # Secondary
 
@@ -133,17 +133,17 @@ class Transitions(Secondaries):
                     "the new primary has different keys, so this cluster's DR secondaries cannot follow:"
                     " disable dr/primary here first, and activate them again afterwards"
                 )
-            if (part := self._standings.following) is not None:
+            if (part := self._state_tracker.following) is not None:
                 await self._detach()
                 await self._retain_before_following(part, known, mode)
             return await self._follow(site, known, name, taken_over, mode, upstream)
 
     def _keeps_replicas(self, mode: Mode) -> bool:
         """Whether this cluster remains a primary to its DR secondaries when it follows another cluster."""
-        standing = self._standings.current
-        if mode is not Mode.PERFORMANCE or standing is None:
+        replication_state = self._state_tracker.current
+        if mode is not Mode.PERFORMANCE or replication_state is None:
             return False
-        return standing.upstream is not None or bool(standing.own_replicas())
+        return replication_state.upstream is not None or bool(replication_state.own_replicas())
 
     async def _follow(
         self,
@@ -154,7 +154,7 @@ class Transitions(Secondaries):
         mode: Mode,
         upstream: ReplicationState | None,
     ) -> ReplicationState:
-        standing = ReplicationState(
+        replication_state = ReplicationState(
             role=Role.SECONDARY,
             epochs=tuple(known),
             primary=site,
@@ -163,22 +163,22 @@ class Transitions(Secondaries):
             requests_since_ms=self._raft.cluster_time_ms,
             upstream=upstream,
         )
-        before, following = self._standings.current, self._standings.following
+        before, following = self._state_tracker.current, self._state_tracker.following
         if following is not None:  # until the new primary reports its own setting
-            standing = replace(standing, stop_writes_after_s=following.stop_writes_after_s)
+            replication_state = replace(replication_state, stop_writes_after_s=following.stop_writes_after_s)
         if before is not None and self._keeps_replicas(mode):
-            standing = ReplicationState(
-                role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=standing
+            replication_state = ReplicationState(
+                role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=replication_state
             )
-            standing = self._with_fence(standing, before.stop_writes_after_s)
+            replication_state = self._with_fence(replication_state, before.stop_writes_after_s)
         fence = self._fence(mode)
         puts = {put.key: put for put in (*fence.puts, *taken_over.puts)}
         restored_at = self._raft.state.restored_at
-        bookmark = self._receiver.bookmark if self._standings.secondary else None
+        bookmark = self._receiver.bookmark if self._state_tracker.secondary else None
         usable = not taken_over.puts and (bookmark is None or bookmark.usable)
         puts[BOOKMARK_KEY] = Put(BOOKMARK_KEY, encode(Bookmark(epoch="", usable=usable, restored_at=restored_at)))
         final_puts = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
-        return await self._store(standing, Batch(puts=final_puts, deletes=taken_over.deletes))
+        return await self._store(replication_state, Batch(puts=final_puts, deletes=taken_over.deletes))
 
     async def forget_primary(self, mode: Mode) -> ReplicationState:
         """Detach this secondary from its primary. An unfinished copy is rolled back."""
@@ -188,13 +188,13 @@ class Transitions(Secondaries):
 
     async def _detach(self) -> ReplicationState:
         """Stop receiving from the primary, and roll back an unfinished copy."""
-        standing, part = self._standings.current, self._standings.following
-        assert standing is not None
+        replication_state, part = self._state_tracker.current, self._state_tracker.following
+        assert replication_state is not None
         assert part is not None
         if part.primary is not None:
-            standing = await self._store(standing.with_following(replace(part, primary=None)))
+            replication_state = await self._store(replication_state.with_following(replace(part, primary=None)))
         await self._roll_back()
-        return standing
+        return replication_state
 
     async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> ReplicationState:
         """Promote this secondary. An unfinished copy is rolled back. force: promote even if the data is from an earlier
@@ -204,15 +204,15 @@ class Transitions(Secondaries):
             _, part = self._secondary(mode)
             self._held(part, force=force)
             synced_ms = self._synced_ms()
-            await self._outwait(part)
-            standing, part = self._secondary(mode)
-            await self._store(standing.with_following(replace(part, promoting=True)))
+            await self._wait_for_fencing(part)
+            replication_state, part = self._secondary(mode)
+            await self._store(replication_state.with_following(replace(part, promoting=True)))
             return await self._become_primary(synced_ms)
 
-    async def go_on_promoting(self) -> None:
+    async def resume_promotion(self) -> None:
         """Finish a promotion that was interrupted, on this or another leader."""
         async with self._promotion:
-            if (part := self._standings.following) is not None and part.promoting:
+            if (part := self._state_tracker.following) is not None and part.promoting:
                 await self._become_primary()
 
     def _synced_ms(self) -> int | None:
@@ -237,9 +237,9 @@ class Transitions(Secondaries):
 
     async def _become_primary(self, synced_ms: int | None = None) -> ReplicationState:
         """Complete a promotion. `promoting` must already be stored, which invalidates in-flight replication batches."""
-        standing = self._standings.current
-        part = None if standing is None else standing.following
-        assert standing is not None
+        replication_state = self._state_tracker.current
+        part = None if replication_state is None else replication_state.following
+        assert replication_state is not None
         assert part is not None
         held, mode = self._held(part, force=True), part.mode
         if held.behind:
@@ -249,8 +249,10 @@ class Transitions(Secondaries):
         former = () if part.primary is None else (_old_primary_as_secondary(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
         siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
-        secondaries = {entry.id: entry for entry in (*siblings, *standing.secondaries, *former)}
-        own = () if part is standing else standing.epochs  # so that its own secondaries see a successor
+        secondaries = {entry.id: entry for entry in (*siblings, *replication_state.secondaries, *former)}
+        own = (
+            () if part is replication_state else replication_state.epochs
+        )  # so that its own secondaries see a successor
         followed = {entry.id for entry in part.epochs}
         *earlier, new = self._next(
             (*(entry for entry in own if entry.id not in followed), *part.epochs), after=held.revision
@@ -264,7 +266,7 @@ class Transitions(Secondaries):
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
             upstream=part.upstream,
         )
-        promoted = self._with_fence(promoted, part.stop_writes_after_s or standing.stop_writes_after_s)
+        promoted = self._with_fence(promoted, part.stop_writes_after_s or replication_state.stop_writes_after_s)
         state = self._raft.state
         above = Replicated((), state.last_revision + EPOCH_REVISIONS, state.restored_at)
         stored = await self._store(promoted, Batch(deletes=(BOOKMARK_KEY,), replicated=above))
@@ -309,17 +311,17 @@ class Transitions(Secondaries):
     def check_whole(self) -> None:
         """Raise Unavailable on a secondary during a copy, when related records may be inconsistent."""
         bookmark = self._receiver.bookmark
-        if self._standings.secondary and bookmark is not None and not bookmark.whole:
+        if self._state_tracker.secondary and bookmark is not None and not bookmark.whole:
             raise Unavailable(
                 "this secondary is receiving a copy of its primary's data: retry shortly. If the primary is"
                 " lost, `promote`, `update-primary` and `disable` work with an operation token, without"
                 " -performance"
             )
 
-    async def _outwait(self, standing: ReplicationState) -> None:
+    async def _wait_for_fencing(self, replication_state: ReplicationState) -> None:
         """Wait until fencing has stopped the old primary, if fencing is configured."""
-        if standing.stop_writes_after_s:
-            left_s = self._reporter.silence(promotion_delay_s(standing.stop_writes_after_s))
+        if replication_state.stop_writes_after_s:
+            left_s = self._reporter.silence(promotion_delay_s(replication_state.stop_writes_after_s))
             if left_s > PROMOTION_WAIT_S_MAX:
                 raise Unavailable(
                     f"the old primary may accept writes for another {left_s:.0f} s, which this cluster would"
@@ -335,10 +337,10 @@ class Transitions(Secondaries):
         """Stop accepting writes because another cluster was promoted. This cluster follows it after retaining unsent
         data. Raise FailedPrecondition if the two were promoted independently.
         """
-        standing = self._standings.current
-        if standing is None:
+        replication_state = self._state_tracker.current
+        if replication_state is None:
             raise FailedPrecondition("replication is not enabled on this cluster")
-        part = standing.part(mode) or standing
+        part = replication_state.part(mode) or replication_state
         relation = epochs.compare(part.epochs, theirs)
         if relation is EpochRelation.SAME and part.role is Role.SECONDARY:
             return
@@ -357,14 +359,14 @@ class Transitions(Secondaries):
             stop_writes_after_s=part.stop_writes_after_s,
             upstream=part.upstream,
         )
-        updated = replace(standing, upstream=ended) if part is standing.upstream else ended
+        updated = replace(replication_state, upstream=ended) if part is replication_state.upstream else ended
         await self._store(updated, self._fence(mode))
         _log.warning("replication_superseded", by=site.name, epoch=theirs[-1].number, after=after)
 
-    async def put_away(self) -> None:
+    async def retain_unsent(self) -> None:
         """Retain the data that the promoted cluster lacks, then follow that cluster."""
         async with self._promotion:
-            part = self._standings.following
+            part = self._state_tracker.following
             if part is None or (pending := part.superseded) is None:
                 return
             await self._roll_back()
@@ -383,7 +385,7 @@ class Transitions(Secondaries):
         async def write(puts: Sequence[Put]) -> None:
             await self._commit(Batch(puts=tuple(puts)))
 
-        count = await unsent.put_away(
+        count = await unsent.retain_unsent(
             self._raft.state,
             epoch=epoch.id,
             fork=fork,
@@ -400,34 +402,41 @@ class Transitions(Secondaries):
 
     async def announced(self, names: Sequence[str]) -> None:
         """Record that these secondaries know of this cluster's promotion."""
-        standing = self._primary()
+        replication_state = self._primary()
         now_ms = self._runtime.now_ms()
         secondaries = tuple(
-            replace(entry, since_ms=now_ms) if entry.id in names else entry for entry in standing.secondaries
+            replace(entry, since_ms=now_ms) if entry.id in names else entry for entry in replication_state.secondaries
         )
-        announce_to = tuple(entry for entry in standing.announce_to if entry not in names)
-        await self._store(replace(standing, secondaries=secondaries, announce_to=announce_to))
+        announce_to = tuple(entry for entry in replication_state.announce_to if entry not in names)
+        await self._store(replace(replication_state, secondaries=secondaries, announce_to=announce_to))
 
-    async def primary_says(self, said: wire.Reported) -> None:
+    async def apply_primary_report(self, report: wire.Reported) -> None:
         """Store changes in the primary's nodes, epochs, secondaries and fencing limit."""
-        standing = self._standings.current
-        part = None if standing is None else standing.following
-        if standing is None or part is None or part.primary is None or part.primary.cluster_id != said.site.cluster_id:
+        replication_state = self._state_tracker.current
+        part = None if replication_state is None else replication_state.following
+        if (
+            replication_state is None
+            or part is None
+            or part.primary is None
+            or part.primary.cluster_id != report.site.cluster_id
+        ):
             return
-        changed = replace(part, primary=said.site, stop_writes_after_s=said.stop_writes_after_s, siblings=said.siblings)
-        changed = replace(changed, invitations=said.reserved_filters)
+        changed = replace(
+            part, primary=report.site, stop_writes_after_s=report.stop_writes_after_s, siblings=report.siblings
+        )
+        changed = replace(changed, invitations=report.reserved_filters)
         if part.mode is Mode.DR:
-            if said.upstream is not None and part.shared_epochs[-1].id != said.upstream.epoch.id:
+            if report.upstream is not None and part.shared_epochs[-1].id != report.upstream.epoch.id:
                 # The primary now follows a promoted cluster, and the next copy brings that cluster's shared data.
-                fork = epochs.find_fork(part.shared_epochs, said.upstream.epochs, Mode.PERFORMANCE)
+                fork = epochs.find_fork(part.shared_epochs, report.upstream.epochs, Mode.PERFORMANCE)
                 await self._retain(part.shared_epochs[-1], fork, FIRST_KEYS[Mode.PERFORMANCE], None)
-                if self._standings.current != standing:
+                if self._state_tracker.current != replication_state:
                     return
-            changed = replace(changed, upstream=said.upstream)
-        if epochs.compare(part.epochs, said.epochs) is EpochRelation.NEWER:
-            changed = replace(changed, epochs=said.epochs)
+            changed = replace(changed, upstream=report.upstream)
+        if epochs.compare(part.epochs, report.epochs) is EpochRelation.NEWER:
+            changed = replace(changed, epochs=report.epochs)
         if changed != part:
-            await self._store(standing.with_following(changed))
+            await self._store(replication_state.with_following(changed))
 
 
 def _not_usable() -> FailedPrecondition:

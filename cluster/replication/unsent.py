@@ -45,7 +45,7 @@ class UnsentPart(msgspec.Struct, frozen=True):
     fork: Fork | None = None
 
 
-async def put_away(
+async def retain_unsent(
     state: StateMachine,
     *,
     epoch: str,

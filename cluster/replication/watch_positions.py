@@ -23,14 +23,14 @@ _TAGS = (1 << 63 - REVISION_BITS) - 1
 class WatchPositions:
     """Translates this node's revisions into watch positions."""
 
-    def __init__(self, raft: RaftNode, standings: ReplicationStateTracker, receiver: Receiver) -> None:
+    def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker, receiver: Receiver) -> None:
         self._raft = raft
-        self._standings = standings
+        self._state_tracker = state_tracker
         self._receiver = receiver
 
     def at(self, revision: int) -> int:
         """Return the position of the current state, given this cluster's own latest revision."""
-        current, following = self._standings.current, self._standings.following
+        current, following = self._state_tracker.current, self._state_tracker.following
         if current is None:
             return revision
         if following is None:

@@ -39,7 +39,7 @@ class ShareCollector:
         self._nonce = ""
         self._progress: UnsealProgress | None = None
 
-    def give(self, nonce: str, config: SealConfig, text: str) -> bytes | None:
+    def submit_share(self, nonce: str, config: SealConfig, text: str) -> bytes | None:
         """Add a share, and return the share key once the threshold is reached. Raises ShareRejected."""
         share = shares.decode(text)
         if self._progress is None or (self._nonce, self._progress.set_id) != (nonce, config.set_id):
@@ -51,11 +51,11 @@ class ShareCollector:
                 verify=config.verify,
                 random_bytes=self._random_bytes,
             )
-        return self._progress.give(share)
+        return self._progress.submit_share(share)
 
-    def given(self, nonce: str) -> int:
+    def submitted(self, nonce: str) -> int:
         """Return how many shares were submitted for this nonce."""
-        return self._progress.given if self._progress is not None and self._nonce == nonce else 0
+        return self._progress.submitted if self._progress is not None and self._nonce == nonce else 0
 
     def forget(self) -> None:
         """Drop all shares."""

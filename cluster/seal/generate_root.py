@@ -134,7 +134,7 @@ class GenerateRoot:
             await self._commit(view)
             return msgspec.structs.replace(self._status(view), otp=generated_otp)
 
-    async def give(self, nonce: str, text: str) -> RootStatus:
+    async def submit_share(self, nonce: str, text: str) -> RootStatus:
         """Submit a share. The response to the share that reaches the threshold contains the encoded token.
 
         Raises InvalidArgument (wrong nonce), ShareRejected, FailedPrecondition, or OutcomeUnknown if a token may have
@@ -144,7 +144,7 @@ class GenerateRoot:
             view = await self._store.open()
             record = self._active_record(view)
             check_nonce(nonce, record.nonce)
-            share_key = self._shares.give(record.nonce, view.config, text)
+            share_key = self._shares.submit_share(record.nonce, view.config, text)
             if share_key is None:
                 return self._status(view)
             del share_key  # only its validity matters
@@ -192,7 +192,7 @@ class GenerateRoot:
         return RootStatus(
             required=view.config.threshold,
             nonce=record.nonce,
-            progress=self._shares.given(record.nonce),
+            progress=self._shares.submitted(record.nonce),
             fingerprint="" if recipients is None else recipients.fingerprints()[0],
         )
 

@@ -66,21 +66,21 @@ class KeyManager:
 
     async def step(self) -> float:
         """Run one LeaderLoop step, and return the seconds until the next."""
-        if self._seal.sealed or not self._consensus.reign():
+        if self._seal.sealed or not self._consensus.leader_term():
             self.seen = None
             self.retirement.reset()
             return IDLE_S
-        standing = await load_replication_state(self._consensus)
-        if standing is not None:
+        replication_state = await load_replication_state(self._consensus)
+        if replication_state is not None:
             await self._store_public_key()
-        if standing is not None and standing.following is not None:
+        if replication_state is not None and replication_state.following is not None:
             self.seen = None  # the primary rotates the keys of all clusters
             policy = await self._secondary_policy()
             return _pause_s(await self.retirement.step(policy), policy)
         policy = await self._primary_policy()
         if await count_was_rolled_back(self._consensus, self._seal.barrier):
             why, reserved = "restore", 0
-        elif await promoted(self._consensus, standing):
+        elif await promoted(self._consensus, replication_state):
             why, reserved = "promotion", 0
         else:
             reserved = await self._count.step()
@@ -92,7 +92,7 @@ class KeyManager:
         rewritten = await self.retirement.step(policy)
         if rewritten is None:
             rewritten = await self._reencryption.step(policy)
-        await self._look(reserved)
+        await self._poll(reserved)
         if why and rewritten is None:
             return await self._rotate(why)
         return _pause_s(rewritten, policy)
@@ -126,7 +126,7 @@ class KeyManager:
         self._on_rotation(self._seal.barrier.keyring.active_term, why)
         return BUSY_S
 
-    async def _look(self, reserved: int) -> None:
+    async def _poll(self, reserved: int) -> None:
         term = rotation.key_term(self._seal)
         progress = await reencryption.load(Transaction(self._consensus, self._seal.barrier))
         self.seen = KeyStatistics(term=term.term, terms=term.terms, encryptions=reserved, reencryption=progress)

@@ -144,24 +144,24 @@ class KeyReceiver:
         return sorted(names, key=lambda name: name != status.leader_id)
 
     async def _request_from_members(self) -> None:
-        for giver in self._others():
+        for sender in self._others():
             if not self._should_unseal():
                 return
             pending = self._new_request()
             request = msgspec.msgpack.encode(pending.request)
             try:
-                wrapped = await self._calls.call(giver, ASK_CALL, request, timeout_s=ASK_TIMEOUT_S)
+                wrapped = await self._calls.call(sender, ASK_CALL, request, timeout_s=ASK_TIMEOUT_S)
             except HoldfastError as error:  # a peer's Fatal must not stop this node
-                _log.info("root_key_not_received", giver=giver, reason=error.reason)
+                _log.info("root_key_not_received", giver=sender, reason=error.reason)
                 continue
             if not self._should_unseal():
                 return
             try:
-                await self._unseal(pending, wrapped, giver)
+                await self._unseal(pending, wrapped, sender)
             except Fatal:
                 raise
             except HoldfastError as error:
-                _log.warning("root_key_not_usable", giver=giver, reason=error.reason, message=error.message)
+                _log.warning("root_key_not_usable", giver=sender, reason=error.reason, message=error.message)
 
     # Accepting an offered key
 
@@ -202,9 +202,9 @@ class KeyReceiver:
             cluster_id=self._seal.status().cluster_id, receiver=self._node_id, random_bytes=self._runtime.random_bytes
         )
 
-    async def _unseal(self, pending: PendingKey, wrapped: bytes, giver: str) -> None:
-        await self._seal.unseal_with_root_key(pending.open(wrapped, giver=giver))
-        _log.warning("unsealed_by_member", giver=giver)
+    async def _unseal(self, pending: PendingKey, wrapped: bytes, sender: str) -> None:
+        await self._seal.unseal_with_root_key(pending.open(wrapped, sender=sender))
+        _log.warning("unsealed_by_member", giver=sender)
 
     def _check_member(self, caller: str) -> None:
         if caller not in self._others():

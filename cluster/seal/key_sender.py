@@ -168,7 +168,7 @@ class KeySender:
         if request.cluster_id != self._seal.status().cluster_id:
             raise PermissionDenied("the request for the root key names another cluster")
         return self._seal.with_root_key(
-            lambda root_key: wrap(root_key, request, giver=self._node_id, receiver=receiver)
+            lambda root_key: wrap(root_key, request, sender=self._node_id, receiver=receiver)
         )
 
     async def _reported(self, why: str, receiver: str, work: Awaitable[bytes]) -> bytes:

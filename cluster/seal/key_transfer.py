@@ -55,8 +55,8 @@ class PendingKey:
             public_key=private.public_key().public_bytes_raw(),
         )
 
-    def open(self, wrapped: bytes, *, giver: str) -> bytes:
-        """Decrypt the root key that the member `giver` wrapped. The request is consumed even on failure.
+    def open(self, wrapped: bytes, *, sender: str) -> bytes:
+        """Decrypt the root key that the member `sender` wrapped. The request is consumed even on failure.
 
         Raise FailedPrecondition if the key was not wrapped for this request, or the request was already consumed.
         """
@@ -64,7 +64,7 @@ class PendingKey:
         if private_key is None:
             raise FailedPrecondition("this root key handover was already completed or abandoned; request the key again")
         try:
-            root_key = _SUITE.decrypt(wrapped, private_key, _info(self.request, giver, self.receiver))
+            root_key = _SUITE.decrypt(wrapped, private_key, _info(self.request, sender, self.receiver))
         except (InvalidTag, ValueError):
             root_key = b""
         if len(root_key) != KEY_BYTES:
@@ -80,21 +80,21 @@ class PendingKey:
         raise TypeError("keys are never copied or serialised")
 
 
-def wrap(root_key: bytes, request: KeyRequest, *, giver: str, receiver: str) -> bytes:
+def wrap(root_key: bytes, request: KeyRequest, *, sender: str, receiver: str) -> bytes:
     """Encrypt the root key so that only `receiver` can decrypt it, and only for `request`.
 
-    `giver` is this node's id. Raise InvalidArgument if the request's public key is invalid.
+    `sender` is this node's id. Raise InvalidArgument if the request's public key is invalid.
     """
     assert len(root_key) == KEY_BYTES
     public_key = X25519PublicKey.from_public_bytes(request.public_key)
     try:
-        wrapped = _SUITE.encrypt(root_key, public_key, _info(request, giver, receiver))
+        wrapped = _SUITE.encrypt(root_key, public_key, _info(request, sender, receiver))
     except ValueError:
         raise InvalidArgument("the public key of the request for the root key is not usable") from None
     assert len(wrapped) == _WRAPPED_BYTES
     return wrapped
 
 
-def _info(request: KeyRequest, giver: str, receiver: str) -> bytes:
-    parts = (request.cluster_id.encode(), giver.encode(), receiver.encode(), request.nonce, request.public_key)
+def _info(request: KeyRequest, sender: str, receiver: str) -> bytes:
+    parts = (request.cluster_id.encode(), sender.encode(), receiver.encode(), request.nonce, request.public_key)
     return _PURPOSE + b"".join(len(part).to_bytes(2, "big") + part for part in parts)

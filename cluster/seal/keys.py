@@ -55,7 +55,7 @@ class OpenKeys:
         self._root_key = root_key
         self.adopt(record, retained)
 
-    def lend(self, use: Callable[[bytes], T]) -> T:
+    def with_root_key(self, use: Callable[[bytes], T]) -> T:
         """Call `use` with the root key and return its result. `use` must not retain the key."""
         return use(self._root_key)
 

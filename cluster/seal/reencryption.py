@@ -127,7 +127,7 @@ class Reencryption:
             old: list[tuple[bytes, Record]] = []
             size = 0
             for key, record in page:
-                if key != own and _is_under_a_term_before(at.target, key, record):
+                if key != own and _uses_older_term(at.target, key, record):
                     size += len(key) + len(record.value)
                     if old and size > _REWRITTEN_BYTES_MAX:
                         break
@@ -183,13 +183,13 @@ class Reencryption:
 
     async def _secondaries_may_lose_keys(self) -> bool:
         """Return whether a secondary may run release 0.2.0, which does not retain the keys that its records need."""
-        standing, seal = await load_replication_state(self._consensus), await self._consensus.get(SEAL_KEY)
-        if standing is None or not standing.secondaries or seal is None:
+        replication_state, seal = await load_replication_state(self._consensus), await self._consensus.get(SEAL_KEY)
+        if replication_state is None or not replication_state.secondaries or seal is None:
             return False
         return level_of(seal.value) < FeatureLevel.V0_3
 
 
-def _is_under_a_term_before(target: int, key: bytes, record: Record) -> bool:
+def _uses_older_term(target: int, key: bytes, record: Record) -> bool:
     if key[:1] == KeyClass.CLUSTER.value and int.from_bytes(key[1:3], "big") <= CLEAR_SEGMENT_BYTES_MAX:
         return False  # records that a sealed node reads are not encrypted by the barrier
     return envelope.term_of(record.value) < target

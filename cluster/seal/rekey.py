@@ -171,7 +171,7 @@ class Rekey:
             view.record = record
             return self._status(view)
 
-    async def give(self, nonce: str, text: str, *, answer_by: float | None = None) -> RekeyStatus | NewShares:
+    async def submit_share(self, nonce: str, text: str, *, deadline: float | None = None) -> RekeyStatus | NewShares:
         """Submit a current share. The share that reaches the threshold returns the new shares.
 
         answer_by: the event loop time at which to stop waiting for the commit, so that the response with the new shares
@@ -190,15 +190,15 @@ class Rekey:
                     details={"verification_nonce": record.verification_nonce},
                 )
             check_nonce(nonce, record.nonce)
-            share_key = self._current.give(record.nonce, view.config, text)
+            share_key = self._current.submit_share(record.nonce, view.config, text)
             if share_key is None:
                 return self._status(view)
-            return await self._generate_shares(view, view.config.unwrap(share_key), answer_by)
+            return await self._generate_shares(view, view.config.unwrap(share_key), deadline)
 
     async def verify(self, nonce: str, text: str) -> RekeyStatus:
         """Submit a new share for verification. The share that reaches the new threshold activates the new set.
 
-        Raises the errors of `give`, or OutcomeUnknown; the set id in the status then shows which set is valid.
+        Raises the errors of `submit_share`, or OutcomeUnknown; the set id in the status then shows which set is valid.
         """
         async with self._lock:
             view = await self._store.open()
@@ -212,7 +212,7 @@ class Rekey:
                     " a snapshot taken during a rekey was restored; cancel the rekey and start again"
                 )
             pending = decode_config(record.pending)
-            share_key = self._new.give(record.verification_nonce, pending, text)
+            share_key = self._new.submit_share(record.verification_nonce, pending, text)
             if share_key is None:
                 return self._status(view)
             return await self._activate(view, pending, pending.unwrap(share_key))
@@ -246,7 +246,7 @@ class Rekey:
             self._new.forget()
             return self._status(view)
 
-    async def recover(self, nonce: str, root_key: bytes, *, answer_by: float | None = None) -> NewShares:
+    async def recover(self, nonce: str, root_key: bytes, *, deadline: float | None = None) -> NewShares:
         """Generate the rekey's new shares from a root key that was obtained without shares.
 
         Raise FailedPrecondition if the key differs from this node's root key.
@@ -259,10 +259,10 @@ class Rekey:
                 raise FailedPrecondition("new shares await verification: verify them, or cancel the rekey")
             if not self._holds(root_key):
                 raise FailedPrecondition("the recovered key is not this cluster's root key: no shares were generated")
-            return await self._generate_shares(view, root_key, answer_by)
+            return await self._generate_shares(view, root_key, deadline)
 
     async def _generate_shares(
-        self, view: CeremonyView[RekeyRecord], root_key: bytes, answer_by: float | None
+        self, view: CeremonyView[RekeyRecord], root_key: bytes, deadline: float | None
     ) -> NewShares:
         """Generate new shares and commit them, as active or as pending verification."""
         record = _active_record(view)
@@ -289,7 +289,7 @@ class Rekey:
                 self._store.put(view, changed)
             else:
                 self._store.delete(view)
-            wait_s = None if answer_by is None else answer_by - asyncio.get_running_loop().time()
+            wait_s = None if deadline is None else deadline - asyncio.get_running_loop().time()
             if wait_s is not None and wait_s <= 0:
                 raise Unavailable(
                     "the request's deadline is too close: no shares were generated; submit the shares again"
@@ -350,11 +350,11 @@ class Rekey:
             nonce=record.nonce,
             shares=record.shares,
             threshold=record.threshold,
-            progress=self._current.given(record.nonce),
+            progress=self._current.submitted(record.nonce),
             verify=record.verify,
             rotate_root_key=record.rotate_root_key,
             verification_nonce=record.verification_nonce,
-            verification_progress=self._new.given(record.verification_nonce) if record.pending else 0,
+            verification_progress=self._new.submitted(record.verification_nonce) if record.pending else 0,
             recipients="" if record.recipients is None else record.recipients.kind,
             fingerprints=() if record.recipients is None else record.recipients.fingerprints(),
         )

@@ -92,11 +92,11 @@ class RootRotation:
         level_of(None if seal is None else seal.value).require(FeatureLevel.V0_3, "Rotating the root key")
         if record is None:
             return [], Precondition(REPLICATION_STATE_KEY, 0)
-        standing = decode(record.value, ReplicationState)
-        if standing.following is not None:
+        replication_state = decode(record.value, ReplicationState)
+        if replication_state.following is not None:
             raise FailedPrecondition("a secondary cannot rotate the root key: rotate it at the primary")
         self._check_secondaries()
-        sites = [site for secondary in standing.secondaries for site in (secondary.site, *secondary.heirs)]
+        sites = [site for secondary in replication_state.secondaries for site in (secondary.site, *secondary.heirs)]
         shared = {public_key(key) for key in self._seal.barrier.keyring.linked_keys}
         for site in sites:
             name = site.name or site.cluster_id

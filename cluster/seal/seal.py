@@ -139,7 +139,7 @@ class SealManager:
             sealed=self.sealed,
             threshold=config.threshold if config else 0,
             shares=config.shares if config else 0,
-            progress=progress.given if progress else 0,
+            progress=progress.submitted if progress else 0,
             nonce=progress.nonce if progress else "",
             cluster_name=config.cluster_name if config else self._cluster_name,
             cluster_id=config.cluster_id if config else "",
@@ -222,8 +222,8 @@ class SealManager:
         # No await from here on, so no seal, reset or rekey can happen between the share and unsealing.
         if self._keys is not None and not for_cluster:
             return False
-        first = self._progress.given == 0
-        share_key = self._progress.give(shares.decode(share))
+        first = self._progress.submitted == 0
+        share_key = self._progress.submit_share(shares.decode(share))
         self._for_cluster = for_cluster and (first or self._for_cluster)
         if share_key is None:
             return False
@@ -275,7 +275,7 @@ class SealManager:
         """Call `use` with the root key and return its result. Raises the errors of `barrier`."""
         _ = self.barrier
         assert self._keys is not None
-        return self._keys.lend(use)
+        return self._keys.with_root_key(use)
 
     def expect_root_key(self, root_key: bytes) -> None:
         """Stay unsealed if a rotation to this root key is applied. Raises as `barrier`."""
@@ -326,7 +326,7 @@ class SealManager:
         link = split_link(record.value)[0]
         if link == self._keys.barrier.keyring.link:
             self._keys.adopt(record, self._retained)
-        elif (header := link_header(link)) is not None and header.owner != self._keys.lend(public_key):
+        elif (header := link_header(link)) is not None and header.owner != self._keys.with_root_key(public_key):
             root_key, self._expected_root_key = self._expected_root_key, b""
             if root_key and header.owner == public_key(root_key):
                 self._keys.replace_root_key(root_key, record, self._retained)
@@ -334,7 +334,7 @@ class SealManager:
                 self.was_unsealed = False  # so that it uses providers and peers, as after a start
                 self.seal("the root key was rotated")
         else:
-            root_key = self._keys.lend(bytes)
+            root_key = self._keys.with_root_key(bytes)
             self.seal("the cluster took over the data and the keys of another cluster")
             self._open(root_key, record)
 

@@ -94,7 +94,7 @@ def decode(text: str) -> Share:
     """
     text = text.strip()
     if not text.startswith(PREFIX):
-        raise _unlike_a_share(text)
+        raise _malformed_share_error(text)
     encoded = text[len(PREFIX) :]
     if len(encoded) != _ENCODED_CHARS:
         raise rejected(
@@ -124,7 +124,7 @@ def rejected(kind: str, message: str) -> ShareRejected:
     return ShareRejected(message, details={"kind": kind})
 
 
-def _unlike_a_share(text: str) -> ShareRejected:
+def _malformed_share_error(text: str) -> ShareRejected:
     if text.startswith(_FAMILY) and text[len(_FAMILY) : text.find(".")].isdigit():
         return rejected(
             "unknown_version",

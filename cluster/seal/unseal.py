@@ -30,7 +30,7 @@ class UnsealProgress:
         self._verify = verify
         self._random_bytes = random_bytes
         self._nonce = ""
-        self._given: dict[int, bytes] = {}
+        self._submitted: dict[int, bytes] = {}
 
     @property
     def nonce(self) -> str:
@@ -38,11 +38,11 @@ class UnsealProgress:
         return self._nonce
 
     @property
-    def given(self) -> int:
+    def submitted(self) -> int:
         """The number of distinct shares submitted in this attempt: 0 to threshold - 1."""
-        return len(self._given)
+        return len(self._submitted)
 
-    def give(self, share: Share) -> bytes | None:
+    def submit_share(self, share: Share) -> bytes | None:
         """Add a share. Return the 32-byte share key if this share reaches the threshold, otherwise None.
 
         Raises ShareRejected. If details["kind"] is "other_set" or "repeated", the progress is unchanged; if it is
@@ -61,18 +61,18 @@ class UnsealProgress:
                 f"the share names the set {share.set_id.hex()} with a threshold of {share.threshold}, but this"
                 f" set's threshold is {self.threshold}: it does not belong to this cluster's set",
             )
-        if share.x in self._given:
+        if share.x in self._submitted:
             raise rejected(
                 "repeated", f"share number {share.x} was already submitted: submit another holder's share, or reset"
             )
         if not self._nonce:
             self._nonce = self._random_bytes(_NONCE_BYTES).hex()
-        self._given[share.x] = share.core
-        assert len(self._given) <= self.threshold
-        if len(self._given) < self.threshold:
+        self._submitted[share.x] = share.core
+        assert len(self._submitted) <= self.threshold
+        if len(self._submitted) < self.threshold:
             return None
         try:
-            share_key = shamir.combine(list(self._given.values()))
+            share_key = shamir.combine(list(self._submitted.values()))
             self._verify(share_key)
         finally:
             self.reset()
@@ -80,8 +80,8 @@ class UnsealProgress:
 
     def reset(self) -> None:
         """Discard the submitted shares and end the attempt."""
-        self._given.clear()
+        self._submitted.clear()
         self._nonce = ""
 
     def __repr__(self) -> str:
-        return f"<UnsealProgress {self.given} of {self.threshold}>"
+        return f"<UnsealProgress {self.submitted} of {self.threshold}>"

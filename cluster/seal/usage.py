@@ -53,13 +53,13 @@ async def load_replication_state(consensus: Consensus) -> ReplicationState | Non
     return None if stored is None else decode(stored.value, ReplicationState)
 
 
-async def promoted(consensus: Consensus, standing: ReplicationState | None) -> bool:
+async def promoted(consensus: Consensus, replication_state: ReplicationState | None) -> bool:
     """Return whether this cluster was promoted since the last rotation.
 
     Its former primary has its own count, and may keep encrypting under the same key, unaware of the promotion.
     """
     keyring = await consensus.get(KEYRING_KEY)
-    return standing is not None and keyring is not None and keyring.revision <= standing.epoch.after
+    return replication_state is not None and keyring is not None and keyring.revision <= replication_state.epoch.after
 
 
 async def count_was_rolled_back(consensus: Consensus, barrier: Barrier) -> bool:
@@ -95,8 +95,8 @@ class EncryptionCount:
         barrier = self._seal.barrier
         key_term, used = barrier.keyring.active_term, barrier.encryptions
         # A node that was sealed and unsealed counts from 0 again, even if it stayed the leader.
-        reign = (self._consensus.reign(), key_term, barrier)
-        first = reign != self._granted_for
+        grant_key = (self._consensus.leader_term(), key_term, barrier)
+        first = grant_key != self._granted_for
         transaction = Transaction(self._consensus, barrier)
         total = await reserved(transaction, key_term)
         if not first and used + self._block // 2 <= self._granted:
@@ -106,6 +106,6 @@ class EncryptionCount:
         outcome = await self._consensus.propose(transaction.batch(), timeout_s=TIMEOUT_S)
         if not isinstance(outcome, Applied):
             return total
-        self._granted_for = reign
+        self._granted_for = grant_key
         self._granted = used + self._block if first else self._granted + self._block
         return total + more

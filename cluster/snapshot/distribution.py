@@ -102,8 +102,8 @@ class Distribution:
         self._tasks: set[asyncio.Task[None]] = set()
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="restore")
         serve_member(calls, FETCH_CALL, self._fetched, runtime.on_fatal)
-        serve_member(calls, PREPARE_CALL, self._asked_to_prepare, runtime.on_fatal)
-        serve_member(calls, NEEDED_CALL, self._asked_whether_needed, runtime.on_fatal)
+        serve_member(calls, PREPARE_CALL, self._serve_prepare, runtime.on_fatal)
+        serve_member(calls, NEEDED_CALL, self._serve_is_needed, runtime.on_fatal)
         raft.on_content_wanted = lambda sha256: self._spawn(self._provide(sha256))
 
     def start(self) -> None:
@@ -164,7 +164,7 @@ class Distribution:
                     part = await self._calls.call(holder, FETCH_CALL, request, timeout_s=CALL_TIMEOUT_S)
                 except Fatal as error:
                     raise Unavailable("the member that has the snapshot file is stopping: try again") from error
-                await self.work(lambda part=part: self.spool.check_room(2 * len(part)))  # type: ignore[misc]
+                await self.work(lambda part=part: self.spool.check_disk_space(2 * len(part)))  # type: ignore[misc]
                 await self.work(lambda part=part: incoming.write(part))  # type: ignore[misc]
                 if len(part) < PART_BYTES:
                     break
@@ -175,7 +175,7 @@ class Distribution:
 
     async def _stage(self, sha256: bytes) -> None:
         """Stage a file's content in paced slices, to limit the effect on requests (see `save.py`)."""
-        await self.work(lambda: self.spool.check_room_for(sha256))
+        await self.work(lambda: self.spool.check_space_to_unpack(sha256))
         content = self._raft.stage_content()
         try:
             reader = await self._fill_or_discard(content, sha256)
@@ -239,7 +239,7 @@ class Distribution:
 
         return await self.work(read)
 
-    async def _asked_to_prepare(self, caller: str, payload: bytes) -> bytes:
+    async def _serve_prepare(self, caller: str, payload: bytes) -> bytes:
         request = decode_message(payload, Prepare, "a snapshot request")
         await self.prepare(request.sha256, [request.holder, caller])
         return b""
@@ -249,7 +249,7 @@ class Distribution:
         request = msgspec.msgpack.encode(Prepare(sha256, holder))
         await self._calls.call(member, PREPARE_CALL, request, timeout_s=PREPARE_TIMEOUT_S)
 
-    async def _asked_whether_needed(self, caller: str, payload: bytes) -> bytes:
+    async def _serve_is_needed(self, caller: str, payload: bytes) -> bytes:
         del caller
         return bytes([self._raft.content_in_log(payload)])
 
@@ -271,7 +271,7 @@ class Distribution:
         """Remove the files that no member needs. An unreachable member is assumed to need every file."""
         for sha256, came in (await self.work(self.spool.held)).items():
             young = self._runtime.wall_clock() - came < age_s_min
-            if young or self._raft.content_in_log(sha256) or await self._needed_elsewhere(sha256):
+            if young or self._raft.content_in_log(sha256) or await self._needed_by_peer(sha256):
                 continue
             await self._remove(sha256, came)
 
@@ -284,7 +284,7 @@ class Distribution:
                 if content is not None:
                     await self.work(content.discard)
 
-    async def _needed_elsewhere(self, sha256: bytes) -> bool:
+    async def _needed_by_peer(self, sha256: bytes) -> bool:
         for member in self.others():
             try:
                 if await self._calls.call(member, NEEDED_CALL, sha256, timeout_s=CALL_TIMEOUT_S) != b"\0":

@@ -47,7 +47,7 @@ class Spool:
             return False
         return True
 
-    def check_room(self, size: int) -> None:
+    def check_disk_space(self, size: int) -> None:
         """Raise Overloaded unless the disk has space for `size` bytes and for their unpacked form."""
         if shutil.disk_usage(self._folder).free < 2 * size + ROOM_BYTES_MIN:
             raise Overloaded(
@@ -55,13 +55,13 @@ class Spool:
                 " up disk space"
             )
 
-    def check_room_for(self, sha256: bytes) -> None:
+    def check_space_to_unpack(self, sha256: bytes) -> None:
         """Raise Overloaded unless there is space to unpack a stored file. Raise Unavailable on a disk error."""
         try:
             size = self.path(sha256).stat().st_size
         except OSError as error:
             raise _failed(self.path(sha256), error) from error
-        self.check_room(size)
+        self.check_disk_space(size)
 
     def held(self) -> dict[bytes, float]:
         """Return the modification time (Unix time) of every stored file, by SHA-256."""

@@ -43,7 +43,7 @@ class HclError(Exception):
 
     def located(self, text: str) -> InvalidArgument:
         """Return an InvalidArgument for the field "policy", with the line and column."""
-        line, column = Lines(text).place(self.at)
+        line, column = Lines(text).line_and_column(self.at)
         return InvalidArgument(f"line {line}, column {column}: {self.what}", field="policy")
 
 
@@ -53,7 +53,7 @@ class Lines:
     def __init__(self, text: str) -> None:
         self._ends = [found.start() for found in re.finditer("\n", text)]
 
-    def place(self, at: int) -> tuple[int, int]:
+    def line_and_column(self, at: int) -> tuple[int, int]:
         """Return the line and column of an offset, both counted from 1."""
         before = bisect.bisect_left(self._ends, at)
         return before + 1, at - (self._ends[before - 1] if before else -1)

@@ -41,12 +41,12 @@ class Body(NamedTuple):
     items: tuple[Item, ...]
 
 
-def plain(given: str) -> str:
+def plain(value: str) -> str:
     """Decode a document that was sent in base64, or return it unchanged. HCL itself is never valid base64."""
     try:
-        return base64.b64decode(given, validate=True).decode()
+        return base64.b64decode(value, validate=True).decode()
     except ValueError:  # includes binascii.Error and UnicodeDecodeError
-        return given
+        return value
 
 
 def parse(text: str) -> Body:

@@ -79,7 +79,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     remote_address: str = ""
     forwarded_by: str = ""
     certificate: str = ""
-    asker: AuditCaller = _ANONYMOUS
+    caller: AuditCaller = _ANONYMOUS
     data: Any = None
     error: str = ""
     response: Any = None
@@ -143,7 +143,7 @@ def _request_fields(entry: AuditEntry, request_id: _Text, path: _Text, remote_ad
     certificate = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
     return {
         "node_id": entry.node_id,
-        "auth": entry.asker.json,
+        "auth": entry.caller.json,
         "request": {
             "id": request_id,
             "operation": entry.operation,

@@ -33,21 +33,21 @@ class ReadLines:
         self._before_path = self._after_path = b""
 
     def of(
-        self, context: AuditContext, request: Request, answer: Response | HoldfastError | None, decided: str
+        self, context: AuditContext, request: Request, response: Response | HoldfastError | None, decided: str
     ) -> Sequence[bytes]:
         """Return the lines of one read without parameters.
 
         answer: None if the read was cancelled. decided: the time of the decision.
         """
-        hasher, place = context.hasher, context.place
+        hasher, namespace_path = context.hasher, context.namespace_path
         if hasher is None or context.broker is None or not context.broker.active:
             return ()
-        assert place is not None, "set by the decision"
+        assert namespace_path is not None, "set by the decision"
         if decided != self._decided:
             self._decided, self._request = decided, start_of("request", decided)
         like = (
-            context.asker,
-            place.scope,
+            context.audit_caller,
+            namespace_path.scope,
             request.forwarded_by,
             request.certificates,
             request.id,
@@ -55,18 +55,20 @@ class ReadLines:
         )
         if like != self._like:
             self._begin(context, request, like)
-        before, path, after = self._before_path, _json(place.path), self._after_path
+        before, path, after = self._before_path, _json(namespace_path.path), self._after_path
         request_line = b"".join((self._request, before, path, after, b"}"))
-        if answer is None:
+        if response is None:
             return (request_line,)
-        if type(answer) is Response and not (answer.lease_id or answer.wrap_info is not None or answer.warnings):
-            hashed_data = hashed(hasher, answer, context.clear_keys[1])
+        if type(response) is Response and not (
+            response.lease_id or response.wrap_info is not None or response.warnings
+        ):
+            hashed_data = hashed(hasher, response, context.clear_keys[1])
             if type(hashed_data) is Hashed:
                 return request_line, b"".join((self._response, before, path, after, _ANSWER, hashed_data, _END))
         outcome: dict[str, Any] = (
-            {"error": answer.reason}
-            if isinstance(answer, HoldfastError)
-            else response_fields(hasher, answer, context.clear_keys[1])
+            {"error": response.reason}
+            if isinstance(response, HoldfastError)
+            else response_fields(hasher, response, context.clear_keys[1])
         )
         about = [before + path + after]
         entry = self._entry(context, request)
@@ -85,18 +87,18 @@ class ReadLines:
         self._after_path = b"".join((after_path, _json(request.remote_address), end))
 
     def _entry(self, context: AuditContext, request: Request) -> AuditEntry:
-        assert context.asker is not None, "set whenever there is a hasher"
-        assert context.place is not None, "set by the decision"
+        assert context.audit_caller is not None, "set whenever there is a hasher"
+        assert context.namespace_path is not None, "set by the decision"
         return AuditEntry(
             type="request",
             time="",
             operation=request.operation.value,
-            namespace_id=context.place.scope.id,
-            namespace_path=context.place.scope.path,
+            namespace_id=context.namespace_path.scope.id,
+            namespace_path=context.namespace_path.scope.path,
             node_id=self._node_id,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
-            asker=context.asker,
+            caller=context.audit_caller,
             data={},
         )
 

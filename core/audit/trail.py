@@ -40,9 +40,9 @@ class AuditContext(NamedTuple):
     hashed_accessor: str
     token: TokenEntry | None
     identity_policies: tuple[str, ...]
-    place: NamespacePath | None
+    namespace_path: NamespacePath | None
     clear_keys: tuple[Sequence[str], Sequence[str]]
-    asker: AuditCaller | None
+    audit_caller: AuditCaller | None
 
     def __repr__(self) -> str:
         return "<AuditContext>"
@@ -64,21 +64,21 @@ class AuditTrail:
         self._hasher: Hasher | None = None
         self._hashed_token: str | None = None
         self._hashed_accessor = ""
-        self._askers: dict[tuple[str, ...], AuditCaller] = {}
+        self._callers: dict[tuple[str, ...], AuditCaller] = {}
         self._hashed_data: tuple[Any] | None = None
         self._noted: AuditEntry | None = None
         self._like: AuditEntry | None = None
         self._decided = False
         self._deciding: asyncio.Future[bool] | None = None
         self._noted_as_is = False
-        self._asker: AuditCaller | None = None
+        self._audit_caller: AuditCaller | None = None
         self.token: TokenEntry | None = None
         """The request's token entry, once it is authenticated."""
         self.identity_policies: tuple[str, ...] = ()
         """The policies from the token's entity, once they are loaded."""
-        self.place: NamespacePath | None = None
+        self.namespace_path: NamespacePath | None = None
         """The request's namespace and relative path, once they are resolved."""
-        self.made: TokenEntry | None = None
+        self.issued_token: TokenEntry | None = None
         """The token that a login created. The response entry shows it."""
         self.clear_keys: tuple[Sequence[str], Sequence[str]] = (), ()
         """The request and response fields that the mount is tuned to record in plaintext."""
@@ -92,18 +92,18 @@ class AuditTrail:
     async def prepare(self, txn: Transaction) -> None:
         """Load the enabled devices and the audit key, while the node is unsealed."""
         self._noted_as_is = False
-        self._asker = None
+        self._audit_caller = None
         self._broker = await self._source.current(txn)
         if self._broker.active and self._hasher is None:
             self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
 
-    async def recognised(self, txn: Transaction, known: AuthenticatedToken) -> None:
+    async def record_token(self, txn: Transaction, known: AuthenticatedToken) -> None:
         """Record the request's authenticated token."""
         self.token = known.entry
         if self._hasher is not None:
-            self._hashed_token, self._hashed_accessor, self._askers = await txn.cached((known, "audit"), self._hashes)
+            self._hashed_token, self._hashed_accessor, self._callers = await txn.cached((known, "audit"), self._hashes)
 
-    def standing(self) -> AuditContext:
+    def audit_context(self) -> AuditContext:
         """Return the state that all requests with this token and path share."""
         return AuditContext(
             self._broker,
@@ -112,12 +112,12 @@ class AuditTrail:
             self._hashed_accessor,
             self.token,
             self.identity_policies,
-            self.place,
+            self.namespace_path,
             self.clear_keys,
             None if self._hasher is None else self._caller(self._hasher),
         )
 
-    def resume(self, standing: AuditContext) -> None:
+    def resume(self, audit_context: AuditContext) -> None:
         """Restore the state that was cached with an equal request's decision."""
         self._noted_as_is = False
         (
@@ -127,10 +127,10 @@ class AuditTrail:
             self._hashed_accessor,
             self.token,
             self.identity_policies,
-            self.place,
+            self.namespace_path,
             self.clear_keys,
-            self._asker,
-        ) = standing
+            self._audit_caller,
+        ) = audit_context
 
     async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], AuditCaller]]:
         """Return the hashes of the token and its accessor, and an empty cache of callers by identity policies."""
@@ -225,7 +225,7 @@ class AuditTrail:
         at: datetime | None = None,
     ) -> AuditEntry:
         like = self._noted or self._like
-        if like is not None and self._noted_as_is and self.made is None:  # reuse the unchanged parts
+        if like is not None and self._noted_as_is and self.issued_token is None:  # reuse the unchanged parts
             return msgspec.structs.replace(
                 like,
                 type=kind,
@@ -234,7 +234,9 @@ class AuditTrail:
                 **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
             )
         request = self._request
-        place = self.place or NamespacePath(ROOT, "/".join(part for part in (request.namespace, request.path) if part))
+        namespace_path = self.namespace_path or NamespacePath(
+            ROOT, "/".join(part for part in (request.namespace, request.path) if part)
+        )
         if self._hashed_data is None:
             self._hashed_data = (self._hash_data(hasher),)
         return AuditEntry(
@@ -242,14 +244,14 @@ class AuditTrail:
             time=rfc3339(at or self._now()),
             request_id=request.id,
             operation=request.operation.value,
-            path=place.path,
-            namespace_id=place.scope.id,
-            namespace_path=place.scope.path,
+            path=namespace_path.path,
+            namespace_id=namespace_path.scope.id,
+            namespace_path=namespace_path.scope.path,
             node_id=self._node_id,
             remote_address=request.remote_address,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
-            asker=self._caller(hasher, self.made if response is not None else None),
+            caller=self._caller(hasher, self.issued_token if response is not None else None),
             data=self._hashed_data[0],
             error="" if error is None else error.reason,
             network_rule=self.network_rule,
@@ -264,14 +266,14 @@ class AuditTrail:
 
     def _caller(self, hasher: Hasher, made: TokenEntry | None = None) -> AuditCaller:
         """Return the caller part of an entry. made: a new token to show instead of the request's."""
-        if self._asker is not None and made is None:
-            return self._asker
+        if self._audit_caller is not None and made is None:
+            return self._audit_caller
         if self._hashed_token is None:
             self._hashed_token = hasher.hash(self._request.token)
         token = made or self.token
         if token is None:
             return audit_caller(token=self._hashed_token, accessor=self._hashed_accessor)
-        if made is None and (known := self._askers.get(self.identity_policies)) is not None:
+        if made is None and (known := self._callers.get(self.identity_policies)) is not None:
             return known
         caller = audit_caller(
             token=self._hashed_token,
@@ -281,7 +283,7 @@ class AuditTrail:
             entity_id=token.entity_id,
             identity_policies=self.identity_policies,
         )
-        return caller if made is not None else self._askers.setdefault(self.identity_policies, caller)
+        return caller if made is not None else self._callers.setdefault(self.identity_policies, caller)
 
 
 class _Prehashed(dict[str, Any]):

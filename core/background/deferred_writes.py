@@ -76,7 +76,7 @@ class DeferredWrites:
 
     async def turn(self) -> float:
         """Send one page for each mount and namespace. A step of a LeaderLoop."""
-        if not self._consensus.reign() or not self._can_write():
+        if not self._consensus.leader_term() or not self._can_write():
             return IDLE_S
         listing, sent = self._transaction(), False
         for mount in await all_names(listing, PREFIX):

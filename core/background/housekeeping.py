@@ -73,7 +73,7 @@ class Housekeeper:
 
     async def step(self) -> bool:
         """Do one step of due work on the leader. Return whether more may be ready. After an error, no work is lost."""
-        term = self._consensus.reign()
+        term = self._consensus.leader_term()
         if not term:
             return False
         if term != self._term:  # the previous leader may have deleted a mount without sweeping

@@ -93,7 +93,7 @@ class PeriodicWork:
 
         Raises Fatal and node-level errors such as Sealed. An engine's errors are only logged.
         """
-        if not self._working or not self._consensus.reign():
+        if not self._working or not self._consensus.leader_term():
             self._schedules.clear()
             self._due.clear()
             return False

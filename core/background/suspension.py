@@ -28,10 +28,10 @@ class SuspensionDetector:
 
     async def step(self) -> float:
         """Check the clock and return the pause before the next check."""
-        self.look()
+        self.poll()
         return LOOK_S
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Record that the process is running. After the first call, call this at least every LOOK_S seconds."""
         now_s = self._clock()
         if self._seen_s is not None and now_s - self._seen_s > STOOD_S_MIN:
@@ -42,5 +42,5 @@ class SuspensionDetector:
         """Return how long a request that is read now may have waited in a socket buffer."""
         if self._seen_s is None:
             return 0.0
-        self.look()
+        self.poll()
         return self._suspended_s if self._seen_s < self._settled_s else 0.0

@@ -120,7 +120,7 @@ class Directory:
         for moved in entity.merged:
             self._view.delete(f"moved/{moved}")
 
-    async def hand_on_factors(self, from_id: str, to_id: str = "") -> None:
+    async def move_mfa_secrets(self, from_id: str, to_id: str = "") -> None:
         """Move a removed entity's MFA secrets to another entity, except for methods that it already has.
 
         Without `to_id`, the secrets are deleted.

@@ -149,7 +149,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await entities.entity(ctx.fields["id"]) if "id" in ctx.fields else await _find(ctx, entities)
     if entity is not None:
         entities.drop_entity(entity)
-        await entities.hand_on_factors(entity.id)
+        await entities.move_mfa_secrets(entity.id)
     return Response()
 
 
@@ -161,7 +161,7 @@ async def _batch_delete(ctx: HandlerContext, view: StorageView) -> Response:
     for id_ in entity_ids:
         if (entity := await entities.entity(id_)) is not None:
             entities.drop_entity(entity)
-            await entities.hand_on_factors(entity.id)
+            await entities.move_mfa_secrets(entity.id)
     return Response()
 
 

@@ -53,7 +53,7 @@ async def merge(
     entity = await with_groups(directory, entity, join=[id_ for source in others for id_ in source.groups], leave=())
     for source in others:
         directory.drop_entity(source)
-        await directory.hand_on_factors(source.id, into.id)
+        await directory.move_mfa_secrets(source.id, into.id)
     # Earlier merged IDs are rewritten too, because they pointed to the entities deleted here.
     await directory.put_entity(entity, into)
     return entity

@@ -48,7 +48,7 @@ class EndedTokens:
         self._after: dict[str, str] = {}
         self._next: Callable[[], object] = _no_op
 
-    async def piece(self, txn: Transaction, now: datetime) -> bool:
+    async def run_step(self, txn: Transaction, now: datetime) -> bool:
         """Run one cleanup step in one namespace. Return whether more work may be ready."""
         self._next = _no_op
         table = await stored_namespaces(txn)
@@ -57,7 +57,7 @@ class EndedTokens:
             scope = table.scope(paths[self._turn % len(paths)])
             self._turn = (self._turn + 1) % len(paths)
             assert scope is not None, "the path came from the table"
-            if await self._step_in(txn, scope, now):
+            if await self._step_in_scope(txn, scope, now):
                 self.begin_round()
                 return True
             self._empty += 1
@@ -72,7 +72,7 @@ class EndedTokens:
         """Advance the cursor after a step has committed. Otherwise the step is repeated."""
         self._next()
 
-    async def _step_in(self, txn: Transaction, scope: Scope, now: datetime) -> bool:
+    async def _step_in_scope(self, txn: Transaction, scope: Scope, now: datetime) -> bool:
         view = txn.view(tokens_prefix(scope))
         names = await view.list("ended", after=self._token.get(scope.uuid, ""), limit=TOKENS)
         if not names and self._token.pop(scope.uuid, ""):

@@ -181,7 +181,7 @@ class ExpirationManager:
 
     def _is_leader(self) -> bool:
         """Return whether this node is the unsealed leader, and track since when it has been without interruption."""
-        term, clock = self._consensus.reign(), self._runtime.monotonic()
+        term, clock = self._consensus.leader_term(), self._runtime.monotonic()
         if not term:
             if self._term >= 0:
                 self._observer.leases_waiting(overdue_s=0.0, irrevocable=0, waiting=0)
@@ -220,7 +220,7 @@ class ExpirationManager:
 
     async def _clear_ended_tokens(self) -> bool:
         txn = self._transaction()
-        more = await self._ended_tokens.piece(txn, self._runtime.now())
+        more = await self._ended_tokens.run_step(txn, self._runtime.now())
         if not await self._commit(txn):
             return True
         self._ended_tokens.done()
@@ -235,7 +235,7 @@ class ExpirationManager:
         job = self._job
         self._job = None  # restart the job unless this step commits
         txn = self._transaction()
-        more = await job.piece(txn, self._runtime.now())
+        more = await job.run_step(txn, self._runtime.now())
         self._marked += expiration.PAGE
         if await self._commit(txn) and more:
             self._job = job
@@ -243,7 +243,7 @@ class ExpirationManager:
 
     async def _revoke_tokens(self) -> bool:
         txn = self._transaction()
-        more = await token_prefix_revocation.piece(txn)
+        more = await token_prefix_revocation.run_step(txn)
         await self._commit(txn)
         return more
 
@@ -272,7 +272,7 @@ class ExpirationManager:
         view, now = self._transaction().view(LEASES_PREFIX), self._runtime.now()
         mounts = await view.list("revoke", after=self._after, limit=_MOUNTS)
         for mount in (name.removesuffix("/") for name in mounts):
-            room = self._queue.room(mount)
+            room = self._queue.capacity(mount)
             due = await store.pending_revocations(view, mount, now, limit=max(1, room))
             if not due:
                 continue
@@ -282,7 +282,7 @@ class ExpirationManager:
             entry = await store.load(view, due[0][0])
             if room and entry is not None:
                 ids = [lease_id for lease_id, _ in due]
-                self._queue.add(mount, ids, self._runtime.monotonic(), together=self._revoker.together(entry))
+                self._queue.add(mount, ids, self._runtime.monotonic(), batchable=self._revoker.batchable(entry))
         self._search_at_s = clock + min(pauses_s, default=0.0)
         self._after = mounts[-1].removesuffix("/") if len(mounts) >= _MOUNTS else ""
         if not self._after:
@@ -320,7 +320,7 @@ class ExpirationManager:
 
     async def _revoke(self, ids: list[str]) -> None:
         try:
-            await self._revoker.take_back(ids)
+            await self._revoker.revoke_leases(ids)
         except Fatal as error:
             self._runtime.on_fatal(error)
         except HoldfastError:

@@ -79,14 +79,14 @@ class Revoker:
         self._runtime = runtime
         self._outcomes = outcomes
 
-    def together(self, entry: LeaseEntry) -> bool:
+    def batchable(self, entry: LeaseEntry) -> bool:
         """Return whether the leases of this entry's mount can be revoked in batches."""
         return self._hooks.in_view(entry) or self._hooks.many(entry)
 
-    async def take_back(self, ids: Sequence[str]) -> None:
+    async def revoke_leases(self, ids: Sequence[str]) -> None:
         """Revoke and delete leases, or record the failure. Raises the errors of the write; it is safe to retry.
 
-        ids: leases of one mount; more than one only if `together` allows it.
+        ids: leases of one mount; more than one only if `batchable` allows it.
         """
         for lease_id in ids if len(ids) == 1 else await self._revoke_batch(ids):
             await self._revoke_one(lease_id)

@@ -115,7 +115,7 @@ class RunningJob:
         self._job = job
         self._walk = Walk(*_roots(job))
 
-    async def piece(self, txn: Transaction, now: datetime) -> bool:
+    async def run_step(self, txn: Transaction, now: datetime) -> bool:
         """Mark one page of leases, or delete the finished job. Return whether the job continues."""
         view = txn.view(LEASES_PREFIX)
         paths = await self._walk.page(view, expiration.PAGE)

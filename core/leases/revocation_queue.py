@@ -39,14 +39,14 @@ QUEUED_MAX = 500
 
 @dataclass
 class _Mount:
-    together: bool
+    batchable: bool
     queued: deque[str] = field(default_factory=deque)
     running: int = 0
     page: int = TOGETHER_MAX
 
     def ready(self, free: int) -> bool:
         """Return whether another revocation may start, given the number of free slots."""
-        return bool(self.queued) and self.running < min(free, PAGES_MAX_MOUNT if self.together else CALLS_MAX_MOUNT)
+        return bool(self.queued) and self.running < min(free, PAGES_MAX_MOUNT if self.batchable else CALLS_MAX_MOUNT)
 
 
 class RevocationQueue:
@@ -66,7 +66,7 @@ class RevocationQueue:
         self._put_off: dict[str, float] = {}
         self._running = 0
 
-    def room(self, mount: str) -> int:
+    def capacity(self, mount: str) -> int:
         """Return how many of a mount's leases to fetch, or 0 if enough are queued.
 
         The number includes running and postponed leases, because a scan returns those too.
@@ -77,13 +77,13 @@ class RevocationQueue:
             return QUEUED_MAX + postponed
         return QUEUED_MAX + postponed + state.running * TOGETHER_MAX if len(state.queued) < QUEUED_MAX // 2 else 0
 
-    def add(self, mount: str, ids: Sequence[str], clock_s: float, *, together: bool) -> None:
+    def add(self, mount: str, ids: Sequence[str], clock_s: float, *, batchable: bool) -> None:
         """Queue a mount's pending leases, oldest first. Queued, running and postponed leases are skipped."""
         self._put_off = {lease_id: at_s for lease_id, at_s in self._put_off.items() if at_s > clock_s}
         new_ids = [lease_id for lease_id in ids if lease_id not in self._known and lease_id not in self._put_off]
         if new_ids:
-            state = self._mounts.setdefault(mount, _Mount(together))
-            state.together = together
+            state = self._mounts.setdefault(mount, _Mount(batchable))
+            state.batchable = batchable
             state.queued.extend(new_ids)
             self._known.update(new_ids)
 
@@ -97,10 +97,10 @@ class RevocationQueue:
             return None
         for name, mount in self._mounts.items():
             page = max(1, min(mount.page, int(self._rate_max_per_s / 10)))
-            if mount.together and self._budget < min(page, len(mount.queued)):
+            if mount.batchable and self._budget < min(page, len(mount.queued)):
                 continue  # a batch costs little more than one lease, so wait for a full one
             if mount.ready(RUNNING_MAX - self._running):
-                count = min(mount.page if mount.together else 1, int(self._budget), len(mount.queued))
+                count = min(mount.page if mount.batchable else 1, int(self._budget), len(mount.queued))
                 ids = [mount.queued.popleft() for _ in range(count)]
                 mount.running += 1
                 self._running += 1

@@ -64,7 +64,7 @@ async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> i
     return None
 
 
-async def piece(txn: Transaction) -> bool:
+async def run_step(txn: Transaction) -> bool:
     """Process one page of a pending revocation. Return whether there was one."""
     view = txn.view(LEASES_PREFIX)
     names = await view.list(_JOBS_PREFIX, limit=1)

@@ -230,7 +230,7 @@ class Router:
             self._compiled[id(chosen)] = _compile(chosen)
         return self._compiled[id(chosen)]
 
-    def same_beside(self, route: Route) -> bool:
+    def same_for_siblings(self, route: Route) -> bool:
         """Return whether all sibling paths match the same declaration, with the last segment ending the last capture.
 
         Not valid for lists.

@@ -130,7 +130,7 @@ class NetworkEngine:
         )
 
     async def _report(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        return Response(data={"node_id": self._node_id, "rules": self._guard.report.shown(ctx.scope.id)})
+        return Response(data={"node_id": self._node_id, "rules": self._guard.report.report(ctx.scope.id)})
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:

@@ -64,7 +64,7 @@ class NetworkGuard:
 
     async def check(self, call: Call, txn: Transaction, namespaces: Namespaces) -> None:
         """Raise PermissionDenied if an enforced rule denies the request's address."""
-        place, now = call.place, self._runtime.now()
+        place, now = call.namespace_path, self._runtime.now()
         refused: tuple[str, Scope] | None = None
         staged: tuple[str, Scope, tuple[str, ...]] | None = None
         for scope in namespaces.from_root(place.scope):
@@ -79,7 +79,7 @@ class NetworkGuard:
             if (name := rules.refusing(path, address)) is not None:
                 refused = name, scope
                 break
-            if staged is None and (matched := rules.would_refuse(path, address)) is not None:
+            if staged is None and (matched := rules.find_denying_rule(path, address)) is not None:
                 staged = matched[0], scope, matched[1]
         if refused is not None:
             self._refuse(call, *refused, now)
@@ -95,7 +95,7 @@ class NetworkGuard:
         if self._open is not None:
             self._note(call, name, scope, "open", "open", now)
             return
-        if call.place.scope.is_root and call.place.path == MOUNT + BREAK_GLASS:
+        if call.namespace_path.scope.is_root and call.namespace_path.path == MOUNT + BREAK_GLASS:
             return  # its handler requires a newly generated root token
         self._note(call, name, scope, "enforced", "enforced", now)
         raise PermissionDenied(

@@ -61,7 +61,7 @@ class Report:
             entry.others += 1
         return entry.count == 1
 
-    def shown(self, namespace: str) -> list[dict[str, Any]]:
+    def report(self, namespace: str) -> list[dict[str, Any]]:
         """Return the report for a namespace."""
         return [
             {

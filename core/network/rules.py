@@ -96,7 +96,7 @@ class Compiled:
         matched = self._enforced.deciding(path)
         return None if matched is None or matched[1].allows(address) else matched[0]
 
-    def would_refuse(self, path: str, address: Address | None) -> tuple[str, tuple[str, ...]] | None:
+    def find_denying_rule(self, path: str, address: Address | None) -> tuple[str, tuple[str, ...]] | None:
         """Return the name and staged list of the rule that would deny the access if all staged lists were enforced."""
         matched = self._proposed.deciding(path) if self._staging else None
         if matched is None or matched[1].staged is None or matched[1].allows(address):

@@ -83,7 +83,7 @@ class Admission:
         self._network.forget()
 
     async def identify(self, call: Call, txn: Transaction) -> AuthenticatedToken:
-        """Authenticate the caller and set `call.place` to the request's namespace.
+        """Authenticate the caller and set `call.namespace_path` to the request's namespace.
 
         Raises Unauthenticated. Raises PermissionDenied if the token's entity is disabled or deleted, or if the target
         namespace is outside the token's namespace.
@@ -91,19 +91,19 @@ class Admission:
         namespaces = await self._locate(call, txn)
         call.open = call.unauthenticated or (isinstance(call.found, MatchedPath) and call.found.spec.unauthenticated)
         if call.open:
-            self._check_lock(namespaces, call.place)
+            self._check_lock(namespaces, call.namespace_path)
             return tokens.NOBODY
         token = await self.recognize(call, txn)
-        await call.trail.recognised(txn, token)
+        await call.trail.record_token(txn, token)
         if token.entry.entity_id:
             token = await txn.cached(("identified", token), lambda part: with_identity(part, token))
         call.trail.identity_policies = () if token.identity is None else token.identity.policies
-        if not token.scope.contains(call.place.scope):
+        if not token.scope.contains(call.namespace_path.scope):
             raise PermissionDenied(
                 "permission denied: the requested namespace is outside the token's namespace; use a token"
                 " from that namespace or from one of its parents"
             )
-        self._check_lock(namespaces, call.place)
+        self._check_lock(namespaces, call.namespace_path)
         return token
 
     async def _locate(self, call: Call, txn: Transaction) -> Namespaces:
@@ -112,7 +112,7 @@ class Admission:
         """
         await call.trail.prepare(txn)
         namespaces = await stored_namespaces(txn)
-        call.place = call.trail.place = namespaces.locate(call.request.namespace, call.request.path)
+        call.namespace_path = call.trail.namespace_path = namespaces.locate(call.request.namespace, call.request.path)
         if not call.unauthenticated:
             await self._network.check(call, txn, namespaces)
         call.found = await self._find(txn, call)
@@ -127,23 +127,23 @@ class Admission:
         if isinstance(call.settled, PendingRequest):
             return await requester_token(txn, call.settled, call.request.remote_address, self._runtime.now())
         token = call.request.token
-        recognised = self._batch.recognised if token.startswith(BATCH_PREFIX) else tokens.recognised
+        lookup = self._batch.authenticate if token.startswith(BATCH_PREFIX) else tokens.authenticate
         known = await txn.cached(
-            self.decision_cache.token_key(token), lambda part: self._look_up_token(part, token, recognised)
+            self.decision_cache.token_key(token), lambda part: self._look_up_token(part, token, lookup)
         )
         return tokens.check(known, now=self._runtime.now(), remote_address=call.request.remote_address)
 
-    async def _look_up_token(self, txn: Transaction, token: str, recognised: _TokenLookup) -> AuthenticatedToken:
+    async def _look_up_token(self, txn: Transaction, token: str, lookup: _TokenLookup) -> AuthenticatedToken:
         scope = (await stored_namespaces(txn)).scope_of_token(token)
         mounted = (await mount_table(txn, scope)).auth_uuids
-        known = await recognised(txn.view(tokens.tokens_prefix(scope)), token, mounted=mounted, scope=scope)
+        known = await lookup(txn.view(tokens.tokens_prefix(scope)), token, mounted=mounted, scope=scope)
         if known is None:
             raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)  # raise, so that invalid tokens are never cached
         return known
 
-    def _check_lock(self, namespaces: Namespaces, place: NamespacePath) -> None:
-        if not api_lock.unlocks(place.path):
-            namespaces.check_open(place.scope)
+    def _check_lock(self, namespaces: Namespaces, namespace_path: NamespacePath) -> None:
+        if not api_lock.unlocks(namespace_path.path):
+            namespaces.check_open(namespace_path.scope)
 
     async def permit(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Raise PermissionDenied unless the token's policies allow the access without MFA or approval."""
@@ -193,37 +193,43 @@ class Admission:
 
         action: the requested action, if any. Raises PermissionDenied.
         """
-        place = call.place
+        namespace_path = call.namespace_path
         if action is not None and action.alias_of:
             canonical = self._access_request(
-                call, msgspec.structs.replace(place, path=action.alias_of), token, operation
+                call, msgspec.structs.replace(namespace_path, path=action.alias_of), token, operation
             )
             if (await self._policy.decide(txn, token, canonical)).reason is Reason.DENIED:
                 raise PermissionDenied("permission denied: a policy denies this operation under its canonical path")
         if action is not None and action.allowed_as is not None:
             operation, path = action.allowed_as
-            place = msgspec.structs.replace(place, path=path)
-        return [await self._check_policies(txn, token, self._access_request(call, place, token, operation, sudo=sudo))]
+            namespace_path = msgspec.structs.replace(namespace_path, path=path)
+        return [
+            await self._check_policies(
+                txn, token, self._access_request(call, namespace_path, token, operation, sudo=sudo)
+            )
+        ]
 
     async def route(self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts.
 
         stream: the request cannot become a write. Raises NeedsLeave if it requires MFA or approval.
         """
-        request, place = call.request, call.place
+        request, namespace_path = call.request, call.namespace_path
         try:
             route, context, operation = await self._resolve(call, txn, token)
         except Fatal:
             raise
         except HoldfastError:
             if not call.open:
-                await self._check_policies(txn, token, self._access_request(call, place, token, request.operation))
+                await self._check_policies(
+                    txn, token, self._access_request(call, namespace_path, token, request.operation)
+                )
             raise
         if call.open:
             admitted = Admitted(token, route, context)
             if operation is Operation.UPDATE and not (request.token or route.fields or route.spec.reads):
                 self.decision_cache.put(
-                    call, txn, admitted, operation, same_beside=False
+                    call, txn, admitted, operation, same_for_siblings=False
                 )  # bounded by the number of such paths
             return admitted
         if route.path_spec.every_token:
@@ -232,7 +238,7 @@ class Admission:
         decisions = await self.decisions(call, txn, token, operation, sudo=sudo, action=route.spec.action)
         decision = decisions[0]
         if route.path_spec.caseless:
-            lower = msgspec.structs.replace(place, path=route.mount_path + route.path.lower())
+            lower = msgspec.structs.replace(namespace_path, path=route.mount_path + route.path.lower())
             decisions.append(
                 await self._check_policies(txn, token, self._access_request(call, lower, token, operation, sudo=sudo))
             )
@@ -251,19 +257,25 @@ class Admission:
         if call.request.leave:
             return admitted
         if not (decision.deciding is None or decision.deciding.conditional or route.path_spec.caseless):
-            same_beside = (  # a list path is itself a folder
-                operation is not Operation.LIST and decision.same_beside and self.router.same_beside(route)
+            same_for_siblings = (  # a list path is itself a folder
+                operation is not Operation.LIST and decision.same_for_siblings and self.router.same_for_siblings(route)
             )
-            self.decision_cache.put(call, txn, admitted, operation, same_beside=same_beside)
+            self.decision_cache.put(call, txn, admitted, operation, same_for_siblings=same_for_siblings)
         return admitted
 
     def _access_request(
-        self, call: Call, place: NamespacePath, token: AuthenticatedToken, operation: Operation, *, sudo: bool = False
+        self,
+        call: Call,
+        namespace_path: NamespacePath,
+        token: AuthenticatedToken,
+        operation: Operation,
+        *,
+        sudo: bool = False,
     ) -> AccessRequest:
         """Build the policy query for a request."""
         now = self._runtime.now()
         return access_request(
-            call.request, place, token, operation, sudo=sudo, now=now, settled=call.settled is not None
+            call.request, namespace_path, token, operation, sudo=sudo, now=now, settled=call.settled is not None
         )
 
     async def resume(self, call: Call, txn: Transaction, waiting: PendingRequest) -> Admitted:
@@ -279,7 +291,7 @@ class Admission:
         own.settled = waiting
         admitted = await self.route(own, txn, await self.identify(own, txn))
         await own.trail.decision()
-        call.place, call.mount_type, call.ignored = own.place, own.mount_type, own.ignored
+        call.namespace_path, call.mount_type, call.ignored = own.namespace_path, own.mount_type, own.ignored
         return admitted
 
     def admit_cached(self, call: Call, txn: Transaction) -> Admitted | None:
@@ -300,8 +312,8 @@ class Admission:
     def _admit_from_cache(self, call: Call, txn: Transaction, cached: CachedDecision) -> Admitted:
         request = call.request
         token, route = cached.admitted.known, cached.admitted.route
-        call.place, call.open = cached.place, route.path_spec.unauthenticated
-        call.trail.resume(cached.standing)
+        call.namespace_path, call.open = cached.namespace_path, route.path_spec.unauthenticated
+        call.trail.resume(cached.audit_context)
         call.mount_type = route.mount_type
         data, call.ignored = None if request.data else cached.defaults, ()
         if data is None:
@@ -330,7 +342,7 @@ class Admission:
             route = msgspec.structs.replace(route, view_prefix=own, object_key=f"{own}/{route.path}")
         assert call.mounts is not None, "set together with call.found"
         auth_mounts: Container[str] = call.mounts.auth_uuids
-        if token.scope != call.place.scope:
+        if token.scope != call.namespace_path.scope:
             auth_mounts = call.mounts.auth_uuids | (await mount_table(txn, token.scope)).auth_uuids
         context = self.context_of(call, txn, route, token, auth_mounts)
         return route, context, await self._effective_operation(txn, route, context)
@@ -345,12 +357,12 @@ class Admission:
 
     async def _find(self, txn: Transaction, call: Call) -> MatchedPath | HoldfastError:
         """Return the matched path, or the error to report once the caller is authorized."""
-        place = call.place
-        if place.missing:
+        namespace_path = call.namespace_path
+        if namespace_path.missing:
             return NotFound("no such namespace: see `holdfast namespace list`", details=NO_ROUTE)
-        call.mounts = table = await mount_table(txn, place.scope)
+        call.mounts = table = await mount_table(txn, namespace_path.scope)
         try:
-            return self.router.find(table, place.path, call.request.operation, place.scope)
+            return self.router.find(table, namespace_path.path, call.request.operation, namespace_path.scope)
         except (NotFound, Unimplemented) as error:
             return error
 
@@ -392,9 +404,11 @@ class Admission:
         request = msgspec.structs.replace(
             call.request, operation=operation, path=path, data=dict(data), needs="", wrap_ttl_s=0, as_stored=False
         )
-        place = msgspec.structs.replace(call.place, path=path)
-        await self.permit(txn, token, access_request(request, place, token, operation, now=self._runtime.now()))
-        found = self.router.find(await mount_table(txn, place.scope), path, operation, place.scope)
+        namespace_path = msgspec.structs.replace(call.namespace_path, path=path)
+        await self.permit(
+            txn, token, access_request(request, namespace_path, token, operation, now=self._runtime.now())
+        )
+        found = self.router.find(await mount_table(txn, namespace_path.scope), path, operation, namespace_path.scope)
         route = self.router.resolve(found, request)
         special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless
         if special or (operation.writes and not route.spec.reads):

@@ -132,11 +132,11 @@ class Call:
         "lease_name",
         "mount_type",
         "mounts",
+        "namespace_path",
         "noted",
         "now",
         "open",
         "own_id",
-        "place",
         "refused",
         "request",
         "reservation",
@@ -169,7 +169,7 @@ class Call:
         self.refused = False
         self.settled: Any = None
         self.now: datetime | None = None
-        self.place = NamespacePath(ROOT, request.path)
+        self.namespace_path = NamespacePath(ROOT, request.path)
         self.found: MatchedPath | HoldfastError | None = None
         self.mounts: MountTable | None = None
         self.alias: tuple[str, str] | None = None

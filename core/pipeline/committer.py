@@ -147,7 +147,7 @@ class Committer:
         if recorder is not None and (known := await self._consensus.duplicate_of(recorder.key)) is not None:
             if admit is not None:
                 await self.up_to_date(call, admit)
-            call.trail.made = call.intent = None
+            call.trail.issued_token = call.intent = None
             return await recorder.open(known)
         try:
             txn, response = await self.evaluate_optimistically(call, evaluate, begun)
@@ -169,7 +169,7 @@ class Committer:
                 return response
             case Duplicate(recorded):
                 assert recorder is not None, "only a request with an id can be a duplicate"
-                call.trail.made = call.intent = None  # return the first attempt's response
+                call.trail.issued_token = call.intent = None  # return the first attempt's response
                 return await recorder.open(recorded)
             case Conflicted():
                 return None

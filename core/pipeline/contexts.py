@@ -68,16 +68,16 @@ class Contexts:
             options=route.options,
             caller=token.caller,
             wrap_ttl_s=call.request.wrap_ttl_s,
-            scope=call.place.scope,
+            scope=call.namespace_path.scope,
             remote_address=call.request.remote_address,
             as_stored=call.request.as_stored,
             sorted_lists=call.request.lenient,
             certificates=call.request.certificates,
             compute=self.compute(call, route),
             auth_mounts=auth_mounts,
-            allows=partial(self._allows, call.request, call.place.scope, txn, route, token),
+            allows=partial(self._allows, call.request, call.namespace_path.scope, txn, route, token),
             elsewhere=elsewhere,
-            make_password=partial(generate_password, txn, call.place.scope, self._runtime.random_bytes),
+            make_password=partial(generate_password, txn, call.namespace_path.scope, self._runtime.random_bytes),
             longest_ttl_s=self._longest_ttl_s,
             mount_ttl_s=route.mount.config.default_lease_ttl_s if route.mount else 0,
             mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
@@ -96,7 +96,7 @@ class Contexts:
     ) -> HandlerContext:
         """Build a handler context from a cached decision."""
         token, route, context = cached.admitted.known, cached.admitted.route, cached.admitted.context
-        scope = cached.place.scope
+        scope = cached.namespace_path.scope
         return msgspec.structs.replace(
             context,
             data=data,
@@ -129,14 +129,14 @@ class Contexts:
     ) -> bool:
         """Return whether the caller may perform another operation in the same mount (`HandlerContext.allows`)."""
         other = msgspec.structs.replace(request, operation=operation, data={}, wrap_ttl_s=0)
-        place = NamespacePath(scope, route.mount_path + path)
-        access = access_request(other, place, token, operation, now=self._runtime.now())
+        namespace_path = NamespacePath(scope, route.mount_path + path)
+        access = access_request(other, namespace_path, token, operation, now=self._runtime.now())
         return (await self._policy.decide(txn, token, access)).allowed
 
 
 def access_request(
     request: Request,
-    place: NamespacePath,
+    namespace_path: NamespacePath,
     token: AuthenticatedToken,
     operation: Operation,
     *,
@@ -145,7 +145,7 @@ def access_request(
     settled: bool = False,
 ) -> AccessRequest:
     """Build a policy query. The path is relative to the token's namespace; as in Vault, a list path ends in "/"."""
-    path = place.scope.path.removeprefix(token.scope.path) + place.path
+    path = namespace_path.scope.path.removeprefix(token.scope.path) + namespace_path.path
     if operation is Operation.LIST:
         path = path.removesuffix("/") + "/"
     wrap_s = request.wrap_ttl_s or None

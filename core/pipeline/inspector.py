@@ -38,9 +38,9 @@ class Inspector:
         consists of the engine's type and the declared pattern, so it holds no name of a secret, mount or namespace."""
         try:
             txn = self._committer.transaction()
-            place = (await stored_namespaces(txn)).locate(request.namespace, request.path)
-            table = await mount_table(txn, place.scope)
-            found = self._admission.router.find(table, place.path, request.operation, place.scope)
+            namespace_path = (await stored_namespaces(txn)).locate(request.namespace, request.path)
+            table = await mount_table(txn, namespace_path.scope)
+            found = self._admission.router.find(table, namespace_path.path, request.operation, namespace_path.scope)
         except HoldfastError:
             return ""
         prefix = found.mount_path if found.mount is None else f"{found.mount.type}:"

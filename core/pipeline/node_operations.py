@@ -46,7 +46,7 @@ from holdfast.proto.errors import (
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
-STRANGERS_PER_MINUTE, STRANGERS_PER_ADDRESS = 120, 60
+UNAUTHENTICATED_PER_MINUTE, UNAUTHENTICATED_PER_ADDRESS = 120, 60
 """Per-minute limits on unauthenticated key share requests, in total and per address. The per-address limit stops one
 machine from locking out share holders. People submit shares far more slowly.
 """
@@ -319,7 +319,7 @@ class ActionRunner:
             operation = call.request.operation
             operation = Operation.UPDATE if operation is Operation.CREATE else operation
             decisions = await self._admission.decisions(call, txn, known, operation, sudo=sudo, action=action)
-            if not call.place.scope.is_root or call.place.missing:
+            if not call.namespace_path.scope.is_root or call.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:
                 check_authorization(call.settled, decisions, operation.value)
@@ -338,10 +338,10 @@ class ActionRunner:
         while self._unauthenticated and now - self._unauthenticated[0][0] > 60:
             self._unauthenticated.popleft()
         from_host = sum(name == host for _, name in self._unauthenticated)
-        if from_host >= STRANGERS_PER_ADDRESS or len(self._unauthenticated) >= STRANGERS_PER_MINUTE:
+        if from_host >= UNAUTHENTICATED_PER_ADDRESS or len(self._unauthenticated) >= UNAUTHENTICATED_PER_MINUTE:
             raise Overloaded(
-                f"too many key ceremony requests: the limit is {STRANGERS_PER_ADDRESS} a minute per address"
-                f" and {STRANGERS_PER_MINUTE} in total",
+                f"too many key ceremony requests: the limit is {UNAUTHENTICATED_PER_ADDRESS} a minute per address"
+                f" and {UNAUTHENTICATED_PER_MINUTE} in total",
                 retry_after_ms=5000,
             )
         self._unauthenticated.append((now, host))

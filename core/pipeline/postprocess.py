@@ -174,7 +174,7 @@ class Postprocessor:
         if at is None:
             assert route.mount is not None, "only a mounted auth method can return a login"
             codes = from_headers(call.request.mfa)
-            at = LoginOrigin(route.mount, route.mount_path, call.place.path, context.scope, codes)
+            at = LoginOrigin(route.mount, route.mount_path, call.namespace_path.path, context.scope, codes)
         remote_address, now = call.request.remote_address, context.now
         entity_id, identity = await resolve_entity(
             login,
@@ -188,7 +188,7 @@ class Postprocessor:
         mfa_response = await enforce_login_mfa(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
         if mfa_response is not None:
             return mfa_response
-        call.trail.made, auth, warnings = await issue(
+        call.trail.issued_token, auth, warnings = await issue(
             login,
             txn,
             at,
@@ -209,7 +209,7 @@ class Postprocessor:
             txn,
             response,
             scope=ctx.scope,
-            path=call.place.path,
+            path=call.namespace_path.path,
             ttl_s=call.request.wrap_ttl_s,
             now=ctx.now,
             random_bytes=self._runtime.random_bytes,

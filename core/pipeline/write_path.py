@@ -50,7 +50,7 @@ REFUSED_BY = "refused_by"
 
 
 class WritePath:
-    """Commits writes on the leader. check_room: raises NoSpace when secrets engines must not store more data."""
+    """Commits writes on the leader. check_disk_space: raises NoSpace when secrets engines must not store more data."""
 
     def __init__(
         self,
@@ -61,7 +61,7 @@ class WritePath:
         *,
         runtime: Runtime,
         limits: Limits,
-        check_room: Callable[[], None],
+        check_disk_space: Callable[[], None],
         deferral: Deferral,
     ) -> None:
         self._admission = admission
@@ -69,7 +69,7 @@ class WritePath:
         self._postprocessor = postprocessor
         self._acting = acting
         self._runtime = runtime
-        self._check_room = check_room
+        self._check_disk_space = check_disk_space
         self._deferral = deferral
         self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
         self.secondary = SecondaryWrites(admission, committer, runtime=runtime, limits=limits)
@@ -113,7 +113,7 @@ class WritePath:
             return
 
         async def lock(call: Call, txn: Transaction) -> None:
-            lockout.record(txn.view(lockout.lockout_prefix(call.place.scope)), *alias, now)
+            lockout.record(txn.view(lockout.lockout_prefix(call.namespace_path.scope)), *alias, now)
 
         await self._committer.commit_change(call, lock)
         self._failed_logins.clear(*alias)
@@ -219,9 +219,9 @@ class WritePath:
             conflict.
         """
         if admitted.stores:
-            self._check_room()
+            self._check_disk_space()
         if call.alias is not None:
-            view = txn.view(lockout.lockout_prefix(call.place.scope))
+            view = txn.view(lockout.lockout_prefix(call.namespace_path.scope))
             await lockout.check(view, *call.alias, self._runtime.now(), self._failed_logins)
         call.refused, on_secondary = False, self.secondary.primary is not None
         call.without_primary = self.secondary.primary is not None and not self.secondary.primary.reachable
@@ -231,7 +231,7 @@ class WritePath:
             if result.resume is not None:
                 effective = await self._admission.resume(call, txn, result.resume)
                 if effective.stores:
-                    self._check_room()
+                    self._check_disk_space()
                 if effective.route.spec.action is None:
                     result = await run(txn, effective)
                 else:  # the action runs after this commit

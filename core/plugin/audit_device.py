@@ -47,7 +47,7 @@ class Chain:
         """Include the chain's ID in every line. For devices that cannot read back their last line."""
         self._named = b'"id":%b,' % json.dumps(self._id).encode()
 
-    def begin_anew(self) -> None:
+    def start_new_chain(self) -> None:
         """Start a new chain with the next line."""
         self.seq, self.prev = 0, FIRST
         self._id += "+"

@@ -79,11 +79,15 @@ class Folder(Generic[R]):
         return Response(data={"keys": names}, warnings=warnings)
 
     async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Read a record, in the format of `shown`."""
-        return Response(data=self.shown(ctx.fields[self._capture], await self.existing(ctx, view)))
+        """Read a record, in the format of `to_response`."""
+        return Response(data=self.to_response(ctx.fields[self._capture], await self.existing(ctx, view)))
+
+    def to_response(self, name: str, record: R) -> dict[str, Any]:
+        """Return the response data for a record: by default, all its fields."""
+        return self.shown(name, record)
 
     def shown(self, name: str, record: R) -> dict[str, Any]:  # noqa: ARG002
-        """Return the response data for a record: by default, all its fields."""
+        """Return all fields of a record. Plug-ins written for 0.2.0 override this method instead of `to_response`."""
         return members(record)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -132,7 +132,7 @@ class Decision:
     detail: an explanation that contains no names from the request.
     deciding: the rules that applied; None if no pattern matched.
     considered: all matching patterns, most specific first. The first is `deciding`.
-    same_beside: the same rules apply to all sibling paths.
+    same_for_siblings: the same rules apply to all sibling paths.
     """
 
     reason: Reason
@@ -140,7 +140,7 @@ class Decision:
     detail: str = ""
     deciding: MergedRules | None = field(default=None, repr=False)
     considered: tuple[MergedRules, ...] = field(default=(), repr=False)
-    same_beside: bool = field(default=False, repr=False)
+    same_for_siblings: bool = field(default=False, repr=False)
 
     @property
     def allowed(self) -> bool:
@@ -202,7 +202,7 @@ class Acl:
             return Decision(Reason.NO_RULE, detail="no rule in the token's policies matches the path")
         granted = considered[0]
         reason, missing, detail = _evaluate(granted, access)
-        same = access.operation is not Operation.LIST and self._same_beside(access.path)
+        same = access.operation is not Operation.LIST and self._same_for_siblings(access.path)
         return Decision(reason, missing, detail, granted, considered, same)
 
     def capabilities(self, path: str) -> frozenset[Capability]:
@@ -244,8 +244,10 @@ class Acl:
             matches if self._own is None else matches | dict(self._own.trie.matches(path))
         )  # these include the plain rules
 
-    def _same_beside(self, path: str) -> bool:
-        return self._plain.trie.same_beside(path) and (self._own is None or self._own.trie.same_beside(path))
+    def _same_for_siblings(self, path: str) -> bool:
+        return self._plain.trie.same_for_siblings(path) and (
+            self._own is None or self._own.trie.same_for_siblings(path)
+        )
 
     def _exact(self, path: str) -> tuple[str, MergedRules] | None:
         own = None if self._own is None else self._own.trie.exact(path)

@@ -105,7 +105,7 @@ async def enforce_conditions(
             approvals,
             methods,
             scope=ctx.scope,
-            path=call.place.path,
+            path=call.namespace_path.path,
             node="" if action is None or action.on_leader else node_id,
             waits_s=waits_s,
             now=ctx.now,
@@ -143,8 +143,8 @@ async def _codes(
         code = supplied.of(method)
         if not code:
             raise PermissionDenied(
-                f"permission denied: this request requires a code for the MFA method {method.shown}: send it"
-                f" as X-Vault-MFA, or with -mfa={method.shown}:CODE"
+                f"permission denied: this request requires a code for the MFA method {method.display_name}: send it"
+                f" as X-Vault-MFA, or with -mfa={method.display_name}:CODE"
             )
         codes[method.id] = method, code
     return list(codes.values())

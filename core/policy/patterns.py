@@ -89,7 +89,7 @@ class Trie(Generic[T]):
         """Return the wildcard-free pattern that equals the path, with its value."""
         return self._exact.get(path)
 
-    def same_beside(self, path: str) -> bool:
+    def same_for_siblings(self, path: str) -> bool:
         """Return whether all siblings of a path match the same patterns as the path."""
         folder = path.rpartition("/")[0]
         if folder in self._folders:

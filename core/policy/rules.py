@@ -128,7 +128,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         ),
         min_wrapping_s=_duration(members.get("min_wrapping_ttl"), "min_wrapping_ttl"),
         max_wrapping_s=_duration(members.get("max_wrapping_ttl"), "max_wrapping_ttl"),
-        line=lines.place(at)[0],
+        line=lines.line_and_column(at)[0],
     )
     if rule.max_wrapping_s and rule.min_wrapping_s > rule.max_wrapping_s:
         refuse(members["max_wrapping_ttl"].at, "max_wrapping_ttl is less than min_wrapping_ttl")

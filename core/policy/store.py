@@ -147,7 +147,7 @@ class StoredPolicies:
     async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies for a request."""
         if ROOT_POLICY in known.entry.policies:
-            return Decision(Reason.ALLOWED, deciding=_ROOT, same_beside=True)
+            return Decision(Reason.ALLOWED, deciding=_ROOT, same_for_siblings=True)
         subject = None if known.identity is None else known.identity.subject
         shared = known.scope.uuid, known.entry.policies, known.identity  # shared by all tokens of one role
         acl = await txn.cached(shared, lambda part: self.acl(part, known.scope, known.policies, subject))

@@ -88,7 +88,9 @@ _CONFIG: Mapping[str, Field] = {
 
 def quota_mounts(lease_quotas: LeaseQuotas) -> Sequence[SystemMount]:
     """Return the system mounts to add to the router, for every namespace."""
-    return [SystemMount("sys/quotas/", QuotasEngine(lease_quotas.living), lambda scope: scope.shared(QUOTAS_NAME))]
+    return [
+        SystemMount("sys/quotas/", QuotasEngine(lease_quotas.count_active), lambda scope: scope.shared(QUOTAS_NAME))
+    ]
 
 
 class QuotasEngine:
@@ -97,8 +99,8 @@ class QuotasEngine:
     type = "quotas"
     help = "Rate limit quotas and lease count quotas."
 
-    def __init__(self, living: Callable[[Scope, str], Awaitable[int]]) -> None:
-        self._living = living
+    def __init__(self, count_active: Callable[[Scope, str], Awaitable[int]]) -> None:
+        self._count_active = count_active
 
     def paths(self) -> Sequence[PathSpec]:
         return (
@@ -115,8 +117,8 @@ class QuotasEngine:
         )
 
     async def _count_to_response(self, ctx: HandlerContext, quota: LeaseCount) -> dict[str, Any]:
-        living = await self._living(ctx.scope, ctx.fields["name"])
-        return {"path": quota.path, "max_leases": quota.max_leases, "counter": living}
+        count_active = await self._count_active(ctx.scope, ctx.fields["name"])
+        return {"path": quota.path, "max_leases": quota.max_leases, "counter": count_active}
 
 
 def _paths(

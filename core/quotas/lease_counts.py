@@ -28,11 +28,11 @@ class QuotaTarget(NamedTuple):
         """Return whether a lease issued at this full path is covered."""
         if not path.startswith(self.namespace):
             return False
-        place = path[len(self.namespace) :]
-        while place != self.path:
-            if place in self.without or not place:
+        target = path[len(self.namespace) :]
+        while target != self.path:
+            if target in self.without or not target:
                 return False
-            place = place.rpartition("/")[0]
+            target = target.rpartition("/")[0]
         return True
 
 
@@ -85,11 +85,11 @@ class LeaseCounts:
 
         Return None on success, and otherwise a place that is full or has not been counted yet.
         """
-        tallies = [self._tally(place) for place, _ in limits]
+        tallies = [self._tally(target) for target, _ in limits]
         new = [tally for tally in tallies if tally not in reservation.tallies]
-        for tally, (place, maximum) in zip(tallies, limits, strict=True):
+        for tally, (target, maximum) in zip(tallies, limits, strict=True):
             if tally in new and (tally.counted is None or tally.given + tally.counted >= maximum):
-                return place
+                return target
         for tally in new:
             tally.given += 1
         reservation.tallies += new
@@ -104,18 +104,18 @@ class LeaseCounts:
                 tally.given -= 1
         reservation.tallies = []
 
-    def wait_s(self, place: QuotaTarget, now: float) -> float:
+    def wait_s(self, target: QuotaTarget, now: float) -> float:
         """Return the seconds until a place may be counted again. now: monotonic seconds."""
-        return max(0.0, self._tally(place).again_at_s - now)
+        return max(0.0, self._tally(target).again_at_s - now)
 
-    def begin(self, place: QuotaTarget) -> Count:
+    def begin(self, target: QuotaTarget) -> Count:
         """Begin a count. The caller then counts the stored leases and calls `finish`.
 
         The count need not be a snapshot: it may or may not include leases that are issued or end meanwhile.
         """
-        tally, in_flight = self._tally(place), 0
+        tally, in_flight = self._tally(target), 0
         for reservation in self._in_flight:
-            if not place.holds(reservation.path):
+            if not target.holds(reservation.path):
                 continue
             in_flight += 1
             if tally not in reservation.tallies:  # admitted before this tally existed
@@ -131,10 +131,10 @@ class LeaseCounts:
         """Drop all tallies. Reservations in flight are retained."""
         self._tallies.clear()
 
-    def _tally(self, place: QuotaTarget) -> _Tally:
-        tally = self._tallies.get(place)
+    def _tally(self, target: QuotaTarget) -> _Tally:
+        tally = self._tallies.get(target)
         if tally is None:
             if len(self._tallies) >= TALLIES_MAX:
                 self.forget()
-            tally = self._tallies[place] = _Tally()
+            tally = self._tallies[target] = _Tally()
         return tally

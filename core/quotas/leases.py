@@ -74,13 +74,13 @@ class LeaseQuotas:
         while True:
             if quotas:
                 self._check_leading()
-            full = self._tallies.take(reservation, [(place, quota.max_leases) for place, _, _, quota in quotas])
+            full = self._tallies.take(reservation, [(target, quota.max_leases) for target, _, _, quota in quotas])
             if full is None:
                 reservation.refused_by = None
                 return
             wait_s = self._tallies.wait_s(full, self._runtime.monotonic())
             if wait_s > 0.0:
-                name, of = next((name, of) for place, name, of, _ in quotas if place == full)
+                name, of = next((name, of) for target, name, of, _ in quotas if target == full)
                 reservation.refused_by = name, of.id
                 raise Overloaded(
                     "a lease count quota is exhausted: revoke leases, wait for some to expire, or ask for a"
@@ -96,7 +96,7 @@ class LeaseQuotas:
         if reservation.refused_by is not None and self._on_refused is not None:
             self._on_refused(*reservation.refused_by)
 
-    async def living(self, scope: Scope, name: str) -> int:
+    async def count_active(self, scope: Scope, name: str) -> int:
         """Count the leases under a quota in this node's state."""
         async with self._one_reading:
             rules = await self._rules.get(rules_path(scope), self._barrier())
@@ -124,27 +124,27 @@ class LeaseQuotas:
         """Raise NotLeader unless this node leads. Drop tallies from earlier terms, since other leaders may have issued
         leases.
         """
-        term = self._consensus.reign()
+        term = self._consensus.leader_term()
         if not term:
             raise NotLeader("this node does not lead (any more)", details={"leader_id": self._consensus.leader_id()})
         if term != self._term:
             self._term = term
             self._tallies.forget()
 
-    async def _await_count(self, place: QuotaTarget) -> None:
+    async def _await_count(self, target: QuotaTarget) -> None:
         """Wait for a count. Concurrent callers share it, and it finishes even if they are cancelled."""
-        counting = self._counting.get(place)
+        counting = self._counting.get(target)
         if counting is None:
-            counting = self._counting[place] = asyncio.create_task(self._count(place), name="lease-count")
-            counting.add_done_callback(lambda _: self._counting.pop(place))
+            counting = self._counting[target] = asyncio.create_task(self._count(target), name="lease-count")
+            counting.add_done_callback(lambda _: self._counting.pop(target))
         await asyncio.shield(counting)
 
-    async def _count(self, place: QuotaTarget) -> None:
+    async def _count(self, target: QuotaTarget) -> None:
         async with self._one_count:
-            count = self._tallies.begin(place)
+            count = self._tallies.begin(target)
             await self._settle()
             began = self._runtime.monotonic()
-            result = await self._count_stored(place)
+            result = await self._count_stored(target)
             now = self._runtime.monotonic()
             self._tallies.finish(count, result, again_at_s=now + max(PAUSE_S, REST * (now - began)))
 
@@ -159,12 +159,15 @@ class LeaseQuotas:
             raise Unavailable("the leases under a quota cannot be counted right now: retry the request") from None
         self._settled = unknown
 
-    async def _count_stored(self, place: QuotaTarget) -> int:
+    async def _count_stored(self, target: QuotaTarget) -> int:
         """Count the stored leases of a place by scanning only their keys."""
         barrier = self._barrier()
-        base = barrier.physical(_storage_prefix(place, place.path))
+        base = barrier.physical(_storage_prefix(target, target.path))
         result, after = 0, base
-        for stop in [*sorted(barrier.physical(_storage_prefix(place, path)) for path in place.without), base + _AFTER]:
+        for stop in [
+            *sorted(barrier.physical(_storage_prefix(target, path)) for path in target.without),
+            base + _AFTER,
+        ]:
             if stop > after:
                 result += await self._count_range(after, stop)
                 after = stop + _AFTER
@@ -197,16 +200,16 @@ class _Compiled:
 
     def place(self, scope: Scope, name: str) -> QuotaTarget:
         """Return the leases that a quota covers: those under its path, except those under a more specific quota."""
-        place = self._places.get(name)
-        if place is None:
+        target = self._places.get(name)
+        if target is None:
             path = self._quotas[name].path.removesuffix("/")
             below = f"{path}/" if path else ""
             others = (other.path.removesuffix("/") for other in self._quotas.values())
             inner = frozenset(other for other in others if other != path and other.startswith(below))
-            place = self._places[name] = QuotaTarget(scope.path, path, inner)
-        return place
+            target = self._places[name] = QuotaTarget(scope.path, path, inner)
+        return target
 
 
-def _storage_prefix(place: QuotaTarget, path: str) -> str:
+def _storage_prefix(target: QuotaTarget, path: str) -> str:
     """Return the storage prefix of the leases issued under a path."""
-    return f"{LEASES_PREFIX}/entry/{place.namespace}{path}".removesuffix("/")
+    return f"{LEASES_PREFIX}/entry/{target.namespace}{path}".removesuffix("/")

@@ -77,13 +77,13 @@ class ReadBatch:
         except HoldfastError:
             return  # fall back to individual evaluation
         except asyncio.CancelledError:
-            self._cache_hits += [(index, cached.standing, self._time, None) for index, cached in hits]
+            self._cache_hits += [(index, cached.audit_context, self._time, None) for index, cached in hits]
             raise
         if not txn.undisturbed:
             return
         for (index, cached), stored in zip(hits, stored_values, strict=True):
             if stored is not None:
-                self._set_response(index, cached.standing, cached.with_member(stored), cached.mount_type)
+                self._set_response(index, cached.audit_context, cached.with_member(stored), cached.mount_type)
 
     async def serve_cached_decisions(self, indexes: Sequence[int]) -> None:
         """Run the handlers of reads with cached decisions. Discard a result if the state changed meanwhile. Raises
@@ -110,19 +110,19 @@ class ReadBatch:
             audited = None
             try:
                 response = await route.spec.handler(context, view_of(txn, route))
-                audited = await prehash(cached.standing.hasher, response, cached.standing.clear_keys[1])
+                audited = await prehash(cached.audit_context.hasher, response, cached.audit_context.clear_keys[1])
             except Fatal:
                 raise
             except HoldfastError as error:
                 response = error
             except asyncio.CancelledError:
-                self._cache_hits.append((index, cached.standing, self._time, None))
+                self._cache_hits.append((index, cached.audit_context, self._time, None))
                 raise
             assert not txn.writes, "a read handler wrote to storage"
             if txn.undisturbed:
                 if isinstance(response, Response):
                     admission.decision_cache.put_response(request, txn, token, cached, response, used)
-                self._set_response(index, cached.standing, response, route.mount_type, audited)
+                self._set_response(index, cached.audit_context, response, route.mount_type, audited)
 
     def _token_key(self, token: str) -> Hashable:
         if self._token[0] != token:
@@ -153,7 +153,7 @@ class ReadBatch:
     ) -> Mapping[str, Any]:
         """Run a handler's subrequest. The call is created only when it is needed."""
         call = self._accept(request)
-        call.place = cached.place
+        call.namespace_path = cached.namespace_path
         return await self._admission.subrequest(call, txn, cached.admitted.known, operation, path, data)
 
     def record(self, index: int, trail: AuditTrail, lines: Sequence[bytes]) -> None:

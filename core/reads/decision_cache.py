@@ -31,23 +31,29 @@ class CachedDecision(NamedTuple):
 
     admitted: Admitted
     operation: Operation
-    place: NamespacePath
-    standing: AuditContext
+    namespace_path: NamespacePath
+    audit_context: AuditContext
     defaults: Mapping[str, Any] | None
 
-    def beside(self, name: str) -> CachedDecision:
+    def for_sibling(self, name: str) -> CachedDecision:
         """Return this decision for a sibling path whose last segment is `name`."""
         token, route, context = self.admitted.known, self.admitted.route, self.admitted.context
         rest = list(route.fields)[-1]
         fields = {**route.fields, rest: _sibling(route.fields[rest], name)}
         path, object_key = _sibling(route.path, name), _sibling(route.object_key, name)
-        place = msgspec.structs.replace(self.place, path=_sibling(self.place.path, name))
+        namespace_path = msgspec.structs.replace(self.namespace_path, path=_sibling(self.namespace_path.path, name))
         admitted = Admitted(
             token,
             msgspec.structs.replace(route, path=path, fields=fields, object_key=object_key),
             msgspec.structs.replace(context, path=path, fields=fields),
         )
-        return CachedDecision(admitted, self.operation, place, self.standing._replace(place=place), self.defaults)
+        return CachedDecision(
+            admitted,
+            self.operation,
+            namespace_path,
+            self.audit_context._replace(namespace_path=namespace_path),
+            self.defaults,
+        )
 
     def __repr__(self) -> str:
         return "<CachedDecision>"
@@ -59,7 +65,7 @@ class CachedResponse(NamedTuple):
     response: Response
     member: str
     key: bytes
-    standing: AuditContext
+    audit_context: AuditContext
     mount_type: str
     ends: datetime
 
@@ -80,11 +86,13 @@ class DecisionCache:
     def __init__(self, batch: BatchTokens) -> None:
         self._batch = batch
 
-    def put(self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_beside: bool) -> None:
+    def put(
+        self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_for_siblings: bool
+    ) -> None:
         """Cache a decision that depends only on the token, path and operation.
 
-        Whether a write is a create or an update is checked on every hit. same_beside: the decision is the same for all
-        sibling paths, so one entry covers the folder.
+        Whether a write is a create or an update is checked on every hit. same_for_siblings: the decision is the same
+        for all sibling paths, so one entry covers the folder.
         """
         request, route, entry = call.request, admitted.route, admitted.known.entry
         if request.wrap_ttl_s or (route.spec.writes and not request.operation.writes):
@@ -105,10 +113,10 @@ class DecisionCache:
         )
         admitted = Admitted(admitted.known, msgspec.structs.replace(route, data={}, ignored=()), blank)
         defaults = route.data if not request.data else _defaults(request, route)
-        path = _folder(request.path) if same_beside else request.path
+        path = _folder(request.path) if same_for_siblings else request.path
         txn.cache_put(
             _decision_key(self.token_key(request.token), request, operation, path),
-            CachedDecision(admitted, operation, call.place, call.trail.standing(), defaults),
+            CachedDecision(admitted, operation, call.namespace_path, call.trail.audit_context(), defaults),
         )
 
     def find(
@@ -127,7 +135,7 @@ class DecisionCache:
             cached = txn.cache_get(_decision_key(token, request, operation, request.path))
         elif cached.admitted.known.ends > now:
             try:
-                cached = cached.beside(split(request.path, request.operation)[-1])
+                cached = cached.for_sibling(split(request.path, request.operation)[-1])
             except InvalidArgument:
                 return None
         return None if cached is None or cached.admitted.known.ends <= now else cached
@@ -154,7 +162,7 @@ class DecisionCache:
         blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
         ends = known.ends if stored.ends is None else min(known.ends, stored.ends)
         key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
-        entry = CachedResponse(blank, stored.name, key, cached.standing, route.mount_type, ends)
+        entry = CachedResponse(blank, stored.name, key, cached.audit_context, route.mount_type, ends)
         txn.cache_put_result(_response_key(token, request), entry, since)
 
     def find_responses(

@@ -7,6 +7,7 @@ from holdfast.core.tokens.store import (
     TOKEN_CHARS,
     TOKEN_PREFIX,
     AuthenticatedToken,
+    authenticate,
     by_accessor,
     by_token,
     check,
@@ -15,7 +16,6 @@ from holdfast.core.tokens.store import (
     create_salt,
     lookup,
     new_accessor,
-    recognised,
     tokens_prefix,
     use,
 )
@@ -28,6 +28,7 @@ __all__ = [
     "TOKEN_PREFIX",
     "AuthenticatedToken",
     "TokenEntry",
+    "authenticate",
     "by_accessor",
     "by_token",
     "check",
@@ -36,7 +37,6 @@ __all__ = [
     "create_salt",
     "lookup",
     "new_accessor",
-    "recognised",
     "tokens_prefix",
     "use",
 ]

@@ -83,7 +83,7 @@ class BatchTokens:
             )
         return token
 
-    async def recognised(
+    async def authenticate(
         self, view: StorageView, token: str, *, mounted: Container[str], scope: Scope
     ) -> AuthenticatedToken | None:
         """Decrypt a batch token, whether or not it has expired. Return None if it is not authentic."""
@@ -98,7 +98,7 @@ class BatchTokens:
         self, view: StorageView, token: str, *, now: datetime, mounted: Container[str], scope: Scope
     ) -> AuthenticatedToken | None:
         """Return a valid batch token of a namespace, or None if it is invalid or has expired."""
-        known = await self.recognised(view, token, mounted=mounted, scope=scope)
+        known = await self.authenticate(view, token, mounted=mounted, scope=scope)
         return None if known is None or known.ends <= now else known
 
     async def _decrypt(self, token: str, scope: Scope) -> TokenEntry | None:

@@ -164,7 +164,7 @@ async def lookup(
     scope: Scope = ROOT,
 ) -> AuthenticatedToken:
     """Authenticate a token of a namespace, at a time and from an address. Raises Unauthenticated."""
-    return check(await recognised(view, token, mounted=mounted, scope=scope), now=now, remote_address=remote_address)
+    return check(await authenticate(view, token, mounted=mounted, scope=scope), now=now, remote_address=remote_address)
 
 
 def check(known: AuthenticatedToken | None, *, now: datetime, remote_address: str) -> AuthenticatedToken:
@@ -178,7 +178,7 @@ def check(known: AuthenticatedToken | None, *, now: datetime, remote_address: st
     return known
 
 
-async def recognised(
+async def authenticate(
     view: StorageView, token: str, *, mounted: Container[str], scope: Scope
 ) -> AuthenticatedToken | None:
     """Return a namespace's stored token, expired or not, or None if there is none.

@@ -293,7 +293,7 @@ class Watches:
         path = self._path(places[0], key)
         what = await self._describe(places[0].view_prefix, path, applied.changed)
         message = Changed(applied.before, what)
-        watches = dict.fromkeys(watch for place in places for watch in place.watches)
+        watches = dict.fromkeys(watch for target in places for watch in target.watches)
         for count, watch in enumerate(watches, 1):
             watch.put(message)
             if not count % NOTIFIED_PER_ITERATION:
@@ -328,10 +328,10 @@ class Watches:
         now = self._runtime.now()
         return await self._subject.describe(view, path, None if changed is None else changed_below, now)
 
-    def _path(self, place: WatchTarget, key: bytes) -> str:
+    def _path(self, target: WatchTarget, key: bytes) -> str:
         """Return the logical path of a record at or below a watched target."""
-        barrier, names = self._barrier(), [place.path] if place.path else []
-        end = len(place.key)
+        barrier, names = self._barrier(), [target.path] if target.path else []
+        end = len(target.key)
         while end < len(key):
             segment = segment_at(key, end)
             names.append(barrier.open_segment(key[:end], segment))

@@ -94,7 +94,7 @@ class AwsClient:
                 _delete_if_exists(iam, removal, UserName=name, **{argument: item[member] if member else item})
         _delete_if_exists(iam, "delete_user", UserName=name)
 
-    def token(self, root: RootConfig, role: Role, asked: StsRequest, until: Deadline) -> Mapping[str, Any]:
+    def token(self, root: RootConfig, role: Role, request: StsRequest, until: Deadline) -> Mapping[str, Any]:
         """Request credentials from STS and return its response. The policies of the role's groups become session
         policies.
         """
@@ -111,19 +111,19 @@ class AwsClient:
                 raise NothingDone(
                     FailedPrecondition("the role's iam_groups have no policies: attach policies to the groups")
                 )
-        arguments: dict[str, Any] = {"DurationSeconds": asked.duration_s}
-        if asked.kind in (ASSUMED, FEDERATED):
+        arguments: dict[str, Any] = {"DurationSeconds": request.duration_s}
+        if request.kind in (ASSUMED, FEDERATED):
             arguments |= {"PolicyArns": [{"arn": arn} for arn in dict.fromkeys(arns)]} if arns else {}
             arguments |= {"Policy": _merge_policies(documents)} if documents else {}
             arguments |= {"Tags": [{"Key": key, "Value": value} for key, value in role.session_tags.items()]}
-        if asked.kind == ASSUMED:
-            arguments |= {"RoleArn": asked.role_arn, "RoleSessionName": asked.session}
+        if request.kind == ASSUMED:
+            arguments |= {"RoleArn": request.role_arn, "RoleSessionName": request.session}
             arguments |= {"ExternalId": role.external_id} if role.external_id else {}
             return _call_sts(root, "assume_role", until, arguments)
-        if asked.kind == FEDERATED:
-            return _call_sts(root, "get_federation_token", until, {"Name": asked.session, **arguments})
+        if request.kind == FEDERATED:
+            return _call_sts(root, "get_federation_token", until, {"Name": request.session, **arguments})
         if role.mfa_serial_number:
-            arguments |= {"SerialNumber": role.mfa_serial_number, "TokenCode": asked.mfa_code}
+            arguments |= {"SerialNumber": role.mfa_serial_number, "TokenCode": request.mfa_code}
         return _call_sts(root, "get_session_token", until, arguments)
 
     def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:

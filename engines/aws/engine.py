@@ -282,7 +282,7 @@ class AwsEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due step of a static role's or the root key's rotation."""
-        return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
+        return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
 
 
 def _template_variables(role: str, kind: str) -> Mapping[str, str]:

@@ -85,9 +85,9 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return "<StaticRole>"
 
-    def holding(self, password: str, now: float) -> Self:
+    def with_password(self, password: str, now: float) -> Self:
         """Return a copy with a new access key, recording the id of the previous key."""
-        return msgspec.structs.replace(super().holding(password, now), before=self.key[0])
+        return msgspec.structs.replace(super().with_password(password, now), before=self.key[0])
 
     @property
     def key(self) -> tuple[str, str]:

@@ -76,9 +76,9 @@ class Roles(Folder[Role]):
         write = OperationSpec(self.write, "Create or update the role. Omitted parameters keep their values.", _ROLE)
         return self.record_paths(write, "A role: the type and permissions of the credentials.")
 
-    def shown(self, name: str, record: Role) -> dict[str, Any]:
+    def to_response(self, name: str, record: Role) -> dict[str, Any]:
         """Describe a role in Vault's format."""
-        data = super().shown(name, record)
+        data = super().to_response(name, record)
         data["credential_type"] = ",".join(data.pop("credential_types"))
         return data
 

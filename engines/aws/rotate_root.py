@@ -65,7 +65,7 @@ class RootKey:
 
         return Response(data={}, act=Act(do=do, record=record, forget=ended))
 
-    async def piece(self, context: PeriodicContext, view: StorageView, name: str) -> None:  # noqa: ARG002
+    async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:  # noqa: ARG002
         """Delete the previous access key, and any key orphaned by an interrupted rotation."""
         root = await find(view, _PATH, RootConfig)
         if root is None or not (root.changing or root.retired):

@@ -65,7 +65,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
             ),
         )
 
-    def shown(self, name: str, record: StaticRole) -> dict[str, Any]:
+    def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:
         return {"name": name, "username": record.username, "rotation_period": record.rotation_period}
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -73,9 +73,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         role = await self.existing(ctx, view)
         if not role.password:
             raise FailedPrecondition("the access key has not been created yet: check static-roles/<name>")
-        return Response(data=self._given(role, ctx.now.timestamp()))
+        return Response(data=self._credentials_response(role, ctx.now.timestamp()))
 
-    def _given(self, role: StaticRole, now: float) -> dict[str, Any]:  # noqa: ARG002
+    def _credentials_response(self, role: StaticRole, now: float) -> dict[str, Any]:  # noqa: ARG002
         key_id, secret = role.key
         expiration = rfc3339_of(role.rotated + role.rotation_period)
         return {"access_key": key_id, "secret_key": secret, "expiration": expiration}

@@ -98,7 +98,7 @@ _ROLE: Mapping[str, Field] = {
 
 
 class _Connections(Folder[Config]):
-    def shown(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
         """Describe a connection in Vault's format, without the password."""
         details: dict[str, Any] = {"connection_url": redact_url(record.connection_url), "username": record.username}
         for setting in (
@@ -325,7 +325,7 @@ class DatabaseEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or a root password."""
-        return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
+        return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
 
     async def _changed(self, config: Config, texts: Sequence[str]) -> None:
         try:

@@ -86,7 +86,7 @@ class PostgresDriver:
         _parameters(target, "")
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
-        async with self._connected(target, until, anew=not texts) as connection:
+        async with self._connected(target, until, reconnect=not texts) as connection:
             try:
                 await connection.execute(_BEGIN)
                 for text in texts:
@@ -111,7 +111,7 @@ class PostgresDriver:
         """
         names = {name[:_NAME_MAX]: name for name in users}
         users = {truncated: users[name] for truncated, name in names.items()}
-        async with self._connected(target, until, anew=False) as connection:
+        async with self._connected(target, until, reconnect=False) as connection:
             try:
                 await connection.execute(_as_transaction(_with_names(_LOCK_OUT, list(users))))
                 if plain := [name for name, texts in users.items() if not texts]:
@@ -141,9 +141,9 @@ class PostgresDriver:
             return {names[truncated]: outcome for truncated, outcome in outcomes.items()}
 
     @contextlib.asynccontextmanager
-    async def _connected(self, target: Target, until: Deadline, *, anew: bool) -> AsyncIterator[Any]:
-        """Provide a pooled connection, or a new one if `anew` is set. Close it on any exception. Raises NothingDone."""
-        connection = None if anew else await self._kept.take(target)
+    async def _connected(self, target: Target, until: Deadline, *, reconnect: bool) -> AsyncIterator[Any]:
+        """Provide a pooled connection, or a new one if `reconnect` is set. Close it on error. Raises NothingDone."""
+        connection = None if reconnect else await self._kept.take(target)
         if connection is None:
             connection = await _connect(target, until)
         try:

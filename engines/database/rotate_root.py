@@ -18,7 +18,7 @@ class RootPassword:
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._rotation = RootRotation(CONFIG, Config, self._set)
-        self.piece = self._rotation.piece
+        self.run_step = self._rotation.run_step
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the password of a connection."""

@@ -99,7 +99,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         failing = {name: {"rotation_problem": role.problem} for name, role in roles.items() if role and role.tries}
         return Response(data={"keys": names, **({"key_info": failing} if failing else {})}, warnings=warnings)
 
-    def shown(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
         """Describe a static role in Vault's format."""
         return {
             "db_name": record.db_name,
@@ -111,7 +111,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
             **_schedule_fields(record),
         }
 
-    def _given(self, role: StaticRole, now: float) -> dict[str, Any]:
+    def _credentials_response(self, role: StaticRole, now: float) -> dict[str, Any]:
         return {
             "username": role.username,
             "password": role.password,

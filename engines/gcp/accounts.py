@@ -129,7 +129,7 @@ class Accounts(Folder[Account]):
             captures=self.captures,
         )
 
-    def shown(self, name: str, record: Account) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: Account) -> dict[str, Any]:  # noqa: ARG002
         """Describe an account in Vault's format, without its private key."""
         project = record.project or project_of(record.email)
         return {
@@ -165,7 +165,7 @@ class Accounts(Folder[Account]):
                     "bindings is missing: the service account would have no permissions", field="bindings"
                 )
             after = Account(email=email, **{"token_scopes": DEFAULT_SCOPES, **parameters})
-            return await self._made(ctx, view, None, after)
+            return await self._build_account(ctx, view, None, after)
         for name, value in (("email", email), *((name, parameters.get(name)) for name in ("project", "secret_type"))):
             if value and value != getattr(before, name):
                 raise InvalidArgument(f"{name} cannot be changed: create another account", field=name)
@@ -173,19 +173,19 @@ class Accounts(Folder[Account]):
         if after.bindings == before.bindings:
             self.save(ctx, view, after)
             return Response()
-        return await self._made(ctx, view, before, after)
+        return await self._build_account(ctx, view, before, after)
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Replace a roleset's service account."""
         account = await self.load(ctx, view)
-        return await self._made(ctx, view, account, account)
+        return await self._build_account(ctx, view, account, account)
 
     async def rotate_key(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the key that is used to request access tokens."""
         account = await self.load(ctx, view)
         if account.secret_type != TOKEN:
             raise FailedPrecondition("this account has no key to rotate: its secret_type is service_account_key")
-        return await self._made(ctx, view, account, account, key_only=True)
+        return await self._build_account(ctx, view, account, account, key_only=True)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete an account's record, and schedule the deletion of the resources created for it."""
@@ -209,7 +209,7 @@ class Accounts(Folder[Account]):
         removed_bindings = bindings.subtract(account.bindings, beside.bindings) if beside and same else account.bindings
         return PendingDeletion(email=account.email, key=key, bindings=removed_bindings, whole=self.path == ROLESETS)
 
-    async def _made(
+    async def _build_account(
         self, ctx: HandlerContext, view: StorageView, before: Account | None, after: Account, *, key_only: bool = False
     ) -> Response:
         """Create an account's resources, store its record, and schedule the deletion of the resources that they
@@ -217,7 +217,7 @@ class Accounts(Folder[Account]):
 
         With `key_only`, only the key is replaced.
         """
-        auth = (await load_config(view)).asker(ctx.now)
+        auth = (await load_config(view)).api_context(ctx.now)
         account_id = _account_id(ctx) if self.path == ROLESETS and not key_only else ""
         if account_id:
             after = msgspec.structs.replace(after, email=email_of(account_id, after.project))
@@ -247,16 +247,18 @@ class Accounts(Folder[Account]):
         return Response(act=Act(do=do, record=record, forget=forget))
 
     def _make(
-        self, asker: ApiContext, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline
+        self, api_context: ApiContext, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline
     ) -> str:
         steps, key_ids = list[Callable[[], Any]](), list[str]()
         if account_id:
-            steps.append(partial(self._google.make_account, asker, account.project, account_id, "Holdfast", until))
+            steps.append(
+                partial(self._google.make_account, api_context, account.project, account_id, "Holdfast", until)
+            )
         if roles:
-            steps.append(partial(self._google.bind, asker, account.email, roles, until))
+            steps.append(partial(self._google.bind, api_context, account.email, roles, until))
         if account.private_key:
-            public = certificate(account.private_key, asker.now, asker.now + _TOKEN_KEY_LIFETIME)
-            steps.append(lambda: key_ids.append(self._google.add_key(asker, account.email, public, until)))
+            public = certificate(account.private_key, api_context.now, api_context.now + _TOKEN_KEY_LIFETIME)
+            steps.append(lambda: key_ids.append(self._google.add_key(api_context, account.email, public, until)))
         in_order(*steps)
         return key_ids[0] if key_ids else ""
 

@@ -67,25 +67,25 @@ class GoogleClient:
         return _retry_until_propagated(until, partial(self.access_token, credentials, scopes, now, until))
 
     def impersonated(
-        self, asker: ApiContext, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
+        self, api_context: ApiContext, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
     ) -> Mapping[str, Any]:
         """Request a token for an impersonated account. The response has `accessToken` and `expireTime`."""
         path = f"/v1/projects/-/serviceAccounts{quoted(email)}:generateAccessToken"
         body = {"scope": list(scopes), "lifetime": f"{ttl_s}s"}
-        response: Mapping[str, Any] = self._service(asker, "iamcredentials", until)("POST", path, body).data
+        response: Mapping[str, Any] = self._service(api_context, "iamcredentials", until)("POST", path, body).data
         return response
 
-    def make_account(self, asker: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
+    def make_account(self, api_context: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
         """Create a service account with the given id and display name."""
         body = {"accountId": account_id, "serviceAccount": {"displayName": shown[:100]}}
-        self._service(asker, "iam", until)("POST", f"/v1/projects{quoted(project)}/serviceAccounts", body)
+        self._service(api_context, "iam", until)("POST", f"/v1/projects{quoted(project)}/serviceAccounts", body)
 
-    def remove_account(self, asker: ApiContext, email: str, until: Deadline) -> None:
+    def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> None:
         """Delete a service account and all its keys, if it exists."""
-        self._service(asker, "iam", until)("DELETE", _account_path(email), taken=(404,))
+        self._service(api_context, "iam", until)("DELETE", _account_path(email), taken=(404,))
 
     def bind(
-        self, asker: ApiContext, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True
+        self, api_context: ApiContext, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True
     ) -> None:
         """Grant IAM roles to a service account, or revoke them if `given` is false."""
         member = f"serviceAccount:{email}"
@@ -93,41 +93,44 @@ class GoogleClient:
         for resource, names in roles.items():
             endpoint = bindings.policy_endpoint(resource)
             assert endpoint is not None, "see `bindings.read`"
-            steps.append(partial(self._bind, asker, endpoint, member, names, until, given))
+            steps.append(partial(self._bind, api_context, endpoint, member, names, until, given))
         in_order(*(partial(_retry_until_propagated, until, step) for step in steps))
 
     def _bind(
         self,
-        asker: ApiContext,
-        place: bindings.PolicyEndpoint,
+        api_context: ApiContext,
+        endpoint: bindings.PolicyEndpoint,
         member: str,
         names: list[str],
         until: Deadline,
         given: bool,  # noqa: FBT001
     ) -> None:
-        request = self._service(asker, place.service, until)
+        request = self._service(api_context, endpoint.service, until)
         for _ in range(_ATTEMPTS):
-            response = request(*place.read, taken=() if given else (404,))
+            response = request(*endpoint.read, taken=() if given else (404,))
             policy = bindings.update_policy(response.data or {}, member, names, given=given)
             if policy is None or response.status == 404:
                 return
-            method, path = place.write
-            if request(method, path, {"policy": policy} if place.wrapped else policy, taken=(409, 412)).status == 200:
+            method, path = endpoint.write
+            if (
+                request(method, path, {"policy": policy} if endpoint.wrapped else policy, taken=(409, 412)).status
+                == 200
+            ):
                 return
         raise NothingDone(Unavailable("the IAM policy of a resource keeps changing concurrently: retry"))
 
-    def add_key(self, asker: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
+    def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         """Upload a public key to a service account and return the key id."""
         data = b64encode(certificate.public_bytes(Encoding.PEM)).decode()
-        request = self._service(asker, "iam", until)
+        request = self._service(api_context, "iam", until)
         added = _retry_until_propagated(
             until, partial(request, "POST", f"{_account_path(email)}/keys:upload", {"publicKeyData": data})
         )
         return str(added.data["name"]).rpartition("/")[2]
 
-    def remove_key(self, asker: ApiContext, email: str, public: str, until: Deadline) -> None:
+    def remove_key(self, api_context: ApiContext, email: str, public: str, until: Deadline) -> None:
         """Delete the service account's key whose fingerprint is `public`, if it exists."""
-        request = self._service(asker, "iam", until)
+        request = self._service(api_context, "iam", until)
         listing = request("GET", f"{_account_path(email)}/keys?keyTypes=USER_MANAGED", taken=(404,)).data or {}
         for entry in listing.get("keys") or ():
             path = f"{_account_path(email)}/keys{quoted(str(entry['name']).rpartition('/')[2])}"
@@ -135,11 +138,11 @@ class GoogleClient:
             if key.get("publicKeyData") and fingerprint(b64decode(key["publicKeyData"]).decode()) == public:
                 request("DELETE", path, taken=(404,))
 
-    def _service(self, asker: ApiContext, service: str, until: Deadline) -> Callable[..., JsonResponse]:
+    def _service(self, api_context: ApiContext, service: str, until: Deadline) -> Callable[..., JsonResponse]:
         """Return a function that sends requests to a service, authenticated with the engine's access token."""
-        token = self.access_token(asker.credentials, DEFAULT_SCOPES, asker.now, until)["access_token"]
+        token = self.access_token(api_context.credentials, DEFAULT_SCOPES, api_context.now, until)["access_token"]
         server = Server(
-            _NAME, asker.endpoint.replace("{service}", service), headers={"Authorization": f"Bearer {token}"}
+            _NAME, api_context.endpoint.replace("{service}", service), headers={"Authorization": f"Bearer {token}"}
         )
         return partial(server.ask, until=until)
 

@@ -59,7 +59,7 @@ class CredentialIssuer:
 
     async def impersonated(self, ctx: HandlerContext, view: StorageView, account: Impersonated) -> Response:
         """Generate an access token by impersonating the account."""
-        auth = (await load_config(view)).asker(ctx.now)
+        auth = (await load_config(view)).api_context(ctx.now)
 
         async def do(context: ActContext) -> Mapping[str, Any]:
             response = await self._threads(
@@ -79,7 +79,7 @@ class CredentialIssuer:
         if account.secret_type != KEY:
             raise FailedPrecondition("this account generates access tokens, not keys: check its secret_type")
         config, kind = await load_config(view), ctx.data["key_type"] or JSON_FILE
-        auth, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
+        auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key)
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 
@@ -109,7 +109,7 @@ class CredentialIssuer:
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the lease's key, if it exists."""
-        private, auth = context.private, (await load_config(view)).asker(context.now)
+        private, auth = context.private, (await load_config(view)).api_context(context.now)
         await self._threads.undo(self._google.remove_key, auth, private["email"], private["public"])
 
 

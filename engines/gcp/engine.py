@@ -170,7 +170,7 @@ class GcpEngine:
     async def rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the engine's own key, and schedule the old key for deletion after the new key has propagated."""
         config, now = await load_config(view), ctx.now.timestamp()
-        auth, private_key = config.asker(ctx.now), await ctx.compute(self._new_key)
+        auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key)
         email = config.credentials.client_email
         intent, before = ctx.random_bytes(12).hex(), ctx.random_bytes(12).hex()
         due = schedule_deletion(view, intent, PendingDeletion(email=email, key=fingerprint(private_key)), now + LATE_S)
@@ -200,9 +200,9 @@ class GcpEngine:
 
         return Response(act=Act(do=do, record=record, forget=forget))
 
-    def _add_key(self, asker: ApiContext, email: str, private_key: str, until: Deadline) -> str:
-        public = certificate(private_key, asker.now, asker.now + _ROOT_KEY_LIFETIME)
-        return self._google.add_key(asker, email, public, until)
+    def _add_key(self, api_context: ApiContext, email: str, private_key: str, until: Deadline) -> str:
+        public = certificate(private_key, api_context.now, api_context.now + _ROOT_KEY_LIFETIME)
+        return self._google.add_key(api_context, email, public, until)
 
     # --- impersonated accounts
 
@@ -240,16 +240,16 @@ class GcpEngine:
             return
 
         async def remove() -> None:
-            auth = (await load_config(view)).asker(context.now)
+            auth = (await load_config(view)).api_context(context.now)
             await self._threads(self._remove, auth, deletion, Deadline(ACT_S / 2))
 
         if await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):
             view.delete(f"{DOOMED}/{name}")
 
-    def _remove(self, asker: ApiContext, doomed: PendingDeletion, until: Deadline) -> None:
+    def _remove(self, api_context: ApiContext, doomed: PendingDeletion, until: Deadline) -> None:
         if doomed.key and not doomed.whole:
-            self._google.remove_key(asker, doomed.email, doomed.key, until)
+            self._google.remove_key(api_context, doomed.email, doomed.key, until)
         if doomed.whole:
-            self._google.remove_account(asker, doomed.email, until)
+            self._google.remove_account(api_context, doomed.email, until)
         if doomed.bindings:
-            self._google.bind(asker, doomed.email, bindings.read(doomed.bindings), until, given=False)
+            self._google.bind(api_context, doomed.email, bindings.read(doomed.bindings), until, given=False)

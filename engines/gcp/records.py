@@ -50,7 +50,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     previous: Credentials | None = None
     known: float = 0
 
-    def asker(self, now: datetime) -> ApiContext:
+    def api_context(self, now: datetime) -> ApiContext:
         """Return the credentials and endpoint to use at this time."""
         credentials = self.previous if self.previous is not None and now.timestamp() < self.known else self.credentials
         return ApiContext(credentials=credentials, endpoint=self.endpoint, now=now)

@@ -80,7 +80,7 @@ class KubernetesClient:
                 raise NothingDone(InvalidArgument(message, field="kubernetes_namespace"))
         spec: dict[str, Any] = {"expirationSeconds": ttl_s} | ({"audiences": list(audiences)} if audiences else {})
 
-        def ask_for_it() -> None:
+        def request_token() -> None:
             path = f"{_service_accounts_path(account)}{quoted(account.name)}/token"
             status = server.ask("POST", path, {"spec": spec}, until=until).data.get("status") or {}
             if not status.get("token"):
@@ -88,7 +88,7 @@ class KubernetesClient:
             tokens.append(str(status["token"]))
 
         in_order(
-            *(partial(server.ask, "POST", path, body, until=until) for path, body in _objects(account)), ask_for_it
+            *(partial(server.ask, "POST", path, body, until=until) for path, body in _objects(account)), request_token
         )
         return tokens[0]
 

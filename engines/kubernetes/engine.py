@@ -117,8 +117,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Roles(Folder[Role]):
-    def shown(self, name: str, record: Role) -> dict[str, Any]:
-        return {"name": name, **super().shown(name, record)}
+    def to_response(self, name: str, record: Role) -> dict[str, Any]:
+        return {"name": name, **super().to_response(name, record)}
 
 
 _ROLES = _Roles("roles", Role)

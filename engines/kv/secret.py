@@ -176,12 +176,12 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         )
         return changed, dropped
 
-    def with_label(self, label: str, to: int | None, away_from: int | None) -> Secret:
+    def with_label(self, label: str, to: int | None, remove_from: int | None) -> Secret:
         """Return the secret with a stage label attached, moved or removed. Raise InvalidArgument for an invalid move.
 
         The secret's tags stay the same, whichever version becomes current.
         """
-        labels = move_label(self.labels(), label, to, away_from)
+        labels = move_label(self.labels(), label, to, remove_from)
         changed = self._replace(stages=to_store(labels, self.newest, self.versions))
         return changed if changed.current == self.current else changed.with_tags(changed.current, self.custom_metadata)
 

@@ -42,21 +42,21 @@ def attach_labels(labels: Mapping[str, int], wanted: Iterable[str], number: int)
     return after
 
 
-def move_label(labels: Mapping[str, int], label: str, to: int | None, away_from: int | None) -> dict[str, int]:
+def move_label(labels: Mapping[str, int], label: str, to: int | None, remove_from: int | None) -> dict[str, int]:
     """Return the labels after explicitly attaching, moving or removing one label.
 
-    Raise InvalidArgument unless `away_from` names the version that the label is taken from.
+    Raise InvalidArgument unless `remove_from` names the version that the label is taken from.
     """
     attached_to = labels.get(label)
-    if away_from is not None and away_from != attached_to:
+    if remove_from is not None and remove_from != attached_to:
         raise InvalidArgument("the stage label is not attached to the version in remove_from", field="remove_from")
-    if to is None and away_from is None:
+    if to is None and remove_from is None:
         raise InvalidArgument("send move_to, remove_from, or both", field="move_to")
     if to is None:
         if label == CURRENT:
             raise InvalidArgument(f"{CURRENT} cannot be removed, only moved: send move_to", field="move_to")
         return {name: number for name, number in labels.items() if name != label}
-    if attached_to not in (None, to, away_from):
+    if attached_to not in (None, to, remove_from):
         raise InvalidArgument(
             "the stage label is attached to another version: name that version in remove_from", field="remove_from"
         )

@@ -262,7 +262,7 @@ class LdapEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or the root password."""
-        return await do_first_due(context, view, {STATIC: self._static.piece, CONFIG: self._root.piece})
+        return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
 
 
 def _create_account(

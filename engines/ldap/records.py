@@ -87,9 +87,9 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return "<StaticRole>"
 
-    def holding(self, password: str, now: float) -> Self:
+    def with_password(self, password: str, now: float) -> Self:
         """Return a copy with a new password, recording the previous one."""
-        return msgspec.structs.replace(super().holding(password, now), last_password=self.password)
+        return msgspec.structs.replace(super().with_password(password, now), last_password=self.password)
 
 
 class Library(msgspec.Struct, frozen=True, kw_only=True):

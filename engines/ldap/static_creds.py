@@ -72,7 +72,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
             ),
         )
 
-    def shown(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002
         return {
             "username": record.username,
             "dn": record.dn,
@@ -83,9 +83,14 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     def _account(self, role: StaticRole) -> str:
         return role.username.casefold()  # LDAP names are case-insensitive
 
-    def _given(self, role: StaticRole, now: float) -> dict[str, Any]:
+    def _credentials_response(self, role: StaticRole, now: float) -> dict[str, Any]:
         ttl_s = max(0, int(role.rotated + role.rotation_period - now))
-        return {**self.shown("", role), "password": role.password, "last_password": role.last_password, "ttl": ttl_s}
+        return {
+            **self.to_response("", role),
+            "password": role.password,
+            "last_password": role.last_password,
+            "ttl": ttl_s,
+        }
 
     async def _admit(
         self,

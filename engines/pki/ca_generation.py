@@ -120,8 +120,8 @@ async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=body)
 
 
-def _build_csr(subject: Subject, asked: SubjectAltNames, authority: SigningCa, constraints: bool) -> bytes:  # noqa: FBT001
-    return certificates.build_csr(subject, asked, authority, constraints=constraints)
+def _build_csr(subject: Subject, requested: SubjectAltNames, authority: SigningCa, constraints: bool) -> bytes:  # noqa: FBT001
+    return certificates.build_csr(subject, requested, authority, constraints=constraints)
 
 
 async def cross_sign(ctx: HandlerContext, view: StorageView) -> Response:

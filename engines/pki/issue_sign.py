@@ -46,7 +46,7 @@ _ISSUER_CONTROLLED_EXTENSIONS = {  # extensions that are never copied from a CSR
 
 
 class _Roles(Folder[Role]):
-    def shown(self, name: str, record: Role) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: Role) -> dict[str, Any]:  # noqa: ARG002
         """Return the role in Vault's response format."""
         return role_to_response(record)
 

@@ -57,12 +57,12 @@ def common_name(role: Role, name: str, caller: Caller) -> str:
     return name
 
 
-def names(role: Role, asked: SubjectAltNames, cn: str, caller: Caller, *, repeat_cn: bool) -> SubjectAltNames:
+def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, repeat_cn: bool) -> SubjectAltNames:
     """Return the certificate's SANs, including the common name `cn` if `repeat_cn` is set.
 
     Raise InvalidArgument if the role does not allow one of them.
     """
-    dns, emails = [*asked.dns], [*asked.emails]
+    dns, emails = [*requested.dns], [*requested.emails]
     if cn and repeat_cn:
         if "@" in cn:
             emails.insert(0, cn)
@@ -71,21 +71,21 @@ def names(role: Role, asked: SubjectAltNames, cn: str, caller: Caller, *, repeat
     # This includes the common name: even if cn_validations is disabled, it must be allowed to become a SAN.
     if not all(_allowed(role, name, caller) for name in (*dns, *emails)):
         raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
-    if asked.ips and not role.allow_ip_sans:
+    if requested.ips and not role.allow_ip_sans:
         raise InvalidArgument("IP addresses are not allowed by this role", field="ip_sans")
     uris = [filled(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]
-    _check_each("uri_sans", asked.uris, [pattern for pattern in uris if pattern is not None])
+    _check_each("uri_sans", requested.uris, [pattern for pattern in uris if pattern is not None])
     _check_each(
         "other_sans",
-        [f"{kind};utf8:{text}" for kind, text in asked.others],
+        [f"{kind};utf8:{text}" for kind, text in requested.others],
         map(_normalize_other_san, role.allowed_other_sans),
     )
     return SubjectAltNames(
         dns=tuple(dict.fromkeys(to_idna(name) for name in dns)),
         emails=tuple(dict.fromkeys(to_idna(name) for name in emails)),
-        ips=asked.ips,
-        uris=asked.uris,
-        others=asked.others,
+        ips=requested.ips,
+        uris=requested.uris,
+        others=requested.others,
     )
 
 
@@ -164,9 +164,9 @@ def _matches_domain(role: Role, domains: Sequence[str], name: str, base: str, *,
     return role.allow_subdomains and any(base.endswith(f".{domain}") or (wild and base == domain) for domain in domains)
 
 
-def _check_each(field: str, asked: Iterable[str], allowed: Iterable[str]) -> None:
+def _check_each(field: str, requested: Iterable[str], allowed: Iterable[str]) -> None:
     patterns = [*allowed]
-    if not all(any(matches(pattern, value) for pattern in patterns) for value in asked):
+    if not all(any(matches(pattern, value) for pattern in patterns) for value in requested):
         raise InvalidArgument(f"{field} contains a value that is not allowed by this role", field=field)
 
 

@@ -54,7 +54,7 @@ def _error_response(status: ocsp.OCSPResponseStatus) -> Response:
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body, status=code))
 
 
-async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, asked: tuple[bytes, bytes]) -> Issuer | None:
+async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, requested: tuple[bytes, bytes]) -> Issuer | None:
     for issuer_id in (await records.load_index(view)).issuers:
         issuer = await records.find_cached(view, f"issuers/{issuer_id}", Issuer)
         if issuer is None or not issuer.key_id or "ocsp-signing" not in issuer.usage:
@@ -66,13 +66,13 @@ async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, asked: tupl
         key_hash = (
             ocsp.OCSPRequestBuilder().add_certificate(ca_cert, ca_cert, request.hash_algorithm).build().issuer_key_hash
         )
-        if (name.finalize(), key_hash) == asked:
+        if (name.finalize(), key_hash) == requested:
             return issuer
     return None
 
 
-def _sign_response(asked: bytes, issuer: bytes, private: bytes, revoked: int, now: int, ends: int) -> bytes:
-    request, ca_cert = ocsp.load_der_ocsp_request(asked), x509.load_der_x509_certificate(issuer)
+def _sign_response(requested: bytes, issuer: bytes, private: bytes, revoked: int, now: int, ends: int) -> bytes:
+    request, ca_cert = ocsp.load_der_ocsp_request(requested), x509.load_der_x509_certificate(issuer)
     builder = (
         ocsp.OCSPResponseBuilder()
         .add_response_by_hash(

@@ -95,7 +95,7 @@ class _Roles(Folder[Role | PasswordRole]):
         info = {name: {"key_type": _kind(role)} for name, role in roles.items()}
         return msgspec.structs.replace(response, data={**(response.data or {}), "key_info": info})
 
-    def shown(self, name: str, record: Role | PasswordRole) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: Role | PasswordRole) -> dict[str, Any]:  # noqa: ARG002
         """Return the role in Vault's response format."""
         return {"key_type": _kind(record), **_role_to_response(record)}
 

@@ -126,36 +126,36 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
     return tuple(dict.fromkeys(requested))
 
 
-def options(role: Role, asked: Mapping[str, str] | None) -> Mapping[str, str]:
+def options(role: Role, requested: Mapping[str, str] | None) -> Mapping[str, str]:
     """Return the requested critical options or the role's defaults. Raise InvalidArgument if any is not allowed."""
-    if not asked:
+    if not requested:
         return role.default_critical_options
-    if role.allowed_critical_options and not asked.keys() <= set(role.allowed_critical_options):
+    if role.allowed_critical_options and not requested.keys() <= set(role.allowed_critical_options):
         raise InvalidArgument("the role does not allow all of these critical_options", field="critical_options")
-    return asked
+    return requested
 
 
-def extensions(role: Role, asked: Mapping[str, str] | None, caller: Caller) -> Mapping[str, str]:
+def extensions(role: Role, requested: Mapping[str, str] | None, caller: Caller) -> Mapping[str, str]:
     """Return the requested extensions or the role's defaults. Raise InvalidArgument if any is not allowed."""
-    if asked:
-        if ANY not in role.allowed_extensions and not asked.keys() <= set(role.allowed_extensions):
+    if requested:
+        if ANY not in role.allowed_extensions and not requested.keys() <= set(role.allowed_extensions):
             raise InvalidArgument("the role does not allow all of these extensions", field="extensions")
-        return asked
+        return requested
     if not role.default_extensions_template:
         return role.default_extensions
     expanded = {name: filled(text, caller) for name, text in role.default_extensions.items()}
     return {name: text for name, text in expanded.items() if text is not None}
 
 
-def resolve_ttl(role: Role, asked: int | None, default_s: int, longest_s: int) -> int:
+def resolve_ttl(role: Role, requested: int | None, default_s: int, longest_s: int) -> int:
     """Return a certificate's TTL. Raise InvalidArgument if the requested TTL exceeds the maximum.
 
     default_s, longest_s: the default and maximum TTL if the role sets none.
     """
     max_ttl = role.max_ttl or longest_s
-    if asked and asked > max_ttl:
+    if requested and requested > max_ttl:
         raise InvalidArgument(f"ttl is longer than the {max_ttl} seconds that the role allows", field="ttl")
-    return min(asked or role.ttl or default_s, max_ttl)
+    return min(requested or role.ttl or default_s, max_ttl)
 
 
 def _is_host_of(role: Role, name: str, domain: str) -> bool:

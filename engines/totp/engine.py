@@ -52,7 +52,7 @@ _CHECK = {"code": Text("The code to validate.", bytes_max=32, required=True, sec
 
 
 class _Keys(Folder[Key]):
-    def shown(self, name: str, record: Key) -> dict[str, Any]:  # noqa: ARG002
+    def to_response(self, name: str, record: Key) -> dict[str, Any]:  # noqa: ARG002
         """Return the key's settings, without the secret."""
         names = ("account_name", "algorithm", "digits", "issuer")
         return {**{name: getattr(record, name) for name in names}, "period": record.period_s}
@@ -110,7 +110,7 @@ class TotpEngine:
         view.delete(f"used/{ctx.fields['name']}")
         if not (data["generate"] and data["exported"]):
             return Response()
-        return Response(data=key.shown(data["qr_size"]))
+        return Response(data=key.to_response(data["qr_size"]))
 
     async def code(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate the current code."""

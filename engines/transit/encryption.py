@@ -180,8 +180,8 @@ class _CipherCache:
 
     async def _version(self, version: int) -> Cipher:
         if version not in self._made and self._key.versions[version].hsm:
-            means = self._ctx.random_bytes, self._ctx.compute
-            self._made[version] = HsmCipher(self._hsm, self._key, version, *means)
+            context = self._ctx.random_bytes, self._ctx.compute
+            self._made[version] = HsmCipher(self._hsm, self._key, version, *context)
         if version not in self._made:
             secret = await store.material(self._view, self._key, version)
             self._made[version] = cipher(self._key, version, secret, self._ctx.random_bytes, self._ctx.compute)

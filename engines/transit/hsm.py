@@ -64,7 +64,7 @@ async def create_version(
 
     async def do(_: ActContext) -> Mapping[str, Any]:
         if private:
-            await hsm.bring(label, object_id, kind.name, to_import_format(kind, private))
+            await hsm.import_key(label, object_id, kind.name, to_import_format(kind, private))
             created.append(Version(created=ctx.now, public=public_key_bytes(kind, private), hsm=object_id))
         else:
             created.append(await _generate_version(hsm, label, object_id, kind, ctx.now))

@@ -29,7 +29,7 @@ class KeyContext(Protocol):
 
 
 async def create_key(
-    means: KeyContext,
+    context: KeyContext,
     view: StorageView,
     name: str,
     kind: KeyType,
@@ -48,9 +48,9 @@ async def create_key(
         raise InvalidArgument(
             f"a key of type {kind.name} does not support key derivation with these settings", field="derived"
         )
-    version, secret = await _generate_version(means, kind, key_size, CONVERGENT if convergent else 0)
+    version, secret = await _generate_version(context, kind, key_size, CONVERGENT if convergent else 0)
     key = Key(
-        id=new_id(means),
+        id=new_id(context),
         type=kind.name,
         latest=1,
         versions={1: version},
@@ -64,19 +64,19 @@ async def create_key(
     return key
 
 
-async def rotate(means: KeyContext, view: StorageView, name: str, key: Key) -> Key:
+async def rotate(context: KeyContext, view: StorageView, name: str, key: Key) -> Key:
     """Generate and store a new version, and return the updated key."""
     if key.in_hsm:
         raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
-    version, secret = await _generate_version(means, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
+    version, secret = await _generate_version(context, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
     rotated = key.with_version(await _separate_cbc(view, key, version))
     store.save(view, name, key, rotated, {rotated.latest: secret})
     return rotated
 
 
-def new_id(means: KeyContext) -> str:
+def new_id(context: KeyContext) -> str:
     """Generate a random key id."""
-    return means.random_bytes(_ID_BYTES).hex()
+    return context.random_bytes(_ID_BYTES).hex()
 
 
 async def _separate_cbc(view: StorageView, key: Key, version: Version) -> Version:
@@ -94,13 +94,15 @@ async def check_restorable(view: StorageView, key: Key) -> None:
 
 
 async def _generate_version(
-    means: KeyContext, kind: KeyType, key_size: int, convergent: int
+    context: KeyContext, kind: KeyType, key_size: int, convergent: int
 ) -> tuple[Version, Material]:
-    secret = await generate(kind, means.random_bytes, means.compute, key_size)
-    return imported_version(means, kind, secret, convergent)
+    secret = await generate(kind, context.random_bytes, context.compute, key_size)
+    return imported_version(context, kind, secret, convergent)
 
 
-def imported_version(means: KeyContext, kind: KeyType, secret: bytes, convergent: int = 0) -> tuple[Version, Material]:
+def imported_version(
+    context: KeyContext, kind: KeyType, secret: bytes, convergent: int = 0
+) -> tuple[Version, Material]:
     """Build a version from a private key, with a newly generated HMAC key."""
-    version = Version(created=means.now, public=public_key_bytes(kind, secret), convergent=convergent)
-    return version, Material(key=secret, hmac_key=means.random_bytes(HMAC_BYTES_MIN))
+    version = Version(created=context.now, public=public_key_bytes(kind, secret), convergent=convergent)
+    return version, Material(key=secret, hmac_key=context.random_bytes(HMAC_BYTES_MIN))

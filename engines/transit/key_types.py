@@ -226,21 +226,21 @@ def to_import_format(kind: KeyType, key: bytes) -> bytes:
     return _pkcs8(private_key(kind, key)) if kind.has_public_key else key
 
 
-def read_private(kind: KeyType, given: bytes) -> bytes:
+def read_private(kind: KeyType, value: bytes) -> bytes:
     """Validate an imported private key and convert it to storage format.
 
     The input is the raw key for AEAD and HMAC types, and PKCS #8 otherwise. Raises InvalidArgument.
     """
     if kind.family is Family.AEAD:
-        if len(given) != kind.size:
+        if len(value) != kind.size:
             raise _type_mismatch(f"a key of this type must have {kind.size} bytes")
-        return given
+        return value
     if kind.family is Family.HMAC:
-        if not HMAC_BYTES_MIN <= len(given) <= HMAC_BYTES_MAX:
+        if not HMAC_BYTES_MIN <= len(value) <= HMAC_BYTES_MAX:
             raise _type_mismatch(f"a key of this type must have {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes")
-        return given
+        return value
     try:
-        loaded = private_keys.read(given)
+        loaded = private_keys.read(value)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         # Not chained: the cause may quote the key.
         raise _type_mismatch("it must be PKCS #8 in DER, without a password") from None

@@ -222,5 +222,5 @@ def check_period(seconds: int) -> int:
     return seconds
 
 
-def _value_or(given: bool | None, otherwise: bool) -> bool:  # noqa: FBT001  (a choice between two booleans)
-    return otherwise if given is None else given
+def _value_or(value: bool | None, otherwise: bool) -> bool:  # noqa: FBT001  (a choice between two booleans)
+    return otherwise if value is None else value

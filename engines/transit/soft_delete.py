@@ -39,7 +39,7 @@ class DeletedKey(msgspec.Struct, frozen=True, kw_only=True):
 
 async def describe_with_rules(view: StorageView, name: str, key: Key, number: int) -> dict[str, Any]:
     """Describe a version with its attributes and the mount's deletion rules."""
-    return describe_version(name, key, number) | (await rules(view)).shown()
+    return describe_version(name, key, number) | (await rules(view)).to_response()
 
 
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:

@@ -63,17 +63,17 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     if before is not None and before.in_hsm is not in_hsm:
         raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
     if in_hsm:
-        deletion_rules = (await rules(view)).shown()
+        deletion_rules = (await rules(view)).to_response()
         if supplied_key is None:
             return await make_in_hsm(
                 hsm, ctx, view, before, kind, lambda key: _apply_attributes(ctx, key), deletion_rules
             )
         private, allow_rotation = await _read_private_key(ctx, kind, supplied_key), _allows_rotation(before)
 
-        def brought(key: Key) -> Key:
+        def apply_attributes_to(key: Key) -> Key:
             return _apply_attributes(ctx, msgspec.structs.replace(key, allow_rotation=allow_rotation))
 
-        return await make_in_hsm(hsm, ctx, view, before, kind, brought, deletion_rules, private=private)
+        return await make_in_hsm(hsm, ctx, view, before, kind, apply_attributes_to, deletion_rules, private=private)
     if supplied_key is not None:
         key, secret = await _import_version(ctx, base_key, kind, supplied_key)
         secrets = {key.latest: secret}
@@ -131,9 +131,9 @@ async def _requested_version(ctx: HandlerContext, view: StorageView) -> tuple[st
     return name, key, number_of(key, ctx.fields["version"])
 
 
-async def _import_version(ctx: HandlerContext, before: Key | None, kind: KeyType, given: bytes) -> tuple[Key, Material]:
+async def _import_version(ctx: HandlerContext, before: Key | None, kind: KeyType, value: bytes) -> tuple[Key, Material]:
     """Return the key with an imported version added, and that version's material."""
-    version, secret = imported_version(ctx, kind, await _read_private_key(ctx, kind, given))
+    version, secret = imported_version(ctx, kind, await _read_private_key(ctx, kind, value))
     if before is not None:
         changed = before.with_version(version, imported=True)
         return msgspec.structs.replace(changed, allow_rotation=_allows_rotation(before)), secret
@@ -150,10 +150,10 @@ async def _import_version(ctx: HandlerContext, before: Key | None, kind: KeyType
     return key, secret
 
 
-async def _read_private_key(ctx: HandlerContext, kind: KeyType, given: bytes) -> bytes:
+async def _read_private_key(ctx: HandlerContext, kind: KeyType, value: bytes) -> bytes:
     """Validate an imported private key and convert it to storage format."""
     try:
-        return await ctx.compute(read_private, kind, given)
+        return await ctx.compute(read_private, kind, value)
     except InvalidArgument as error:
         raise InvalidArgument(error.message, field="private_key") from None
 

@@ -94,7 +94,7 @@ class Account:
                 return path_of(name), secret
         return path_of(whole), await read(path_of(whole))  # a partial ARN, without the suffix
 
-    def shown(self, path: str, secret: dict[str, Any]) -> dict[str, Any]:
+    def identity_fields(self, path: str, secret: dict[str, Any]) -> dict[str, Any]:
         """Return the fields that identify a secret in every response."""
         name = name_of(path)
         return {"ARN": self.places.arn(name, secret["id"]), "Name": name}

@@ -51,7 +51,7 @@ class Value(Form, frozen=True, kw_only=True):
     secret_binary: Annotated[bytes, msgspec.Meta(min_length=1)] | None = None
 
     @property
-    def given(self) -> bool:
+    def has_value(self) -> bool:
         """Whether the request has a value. Raises InvalidArgument if it has both kinds."""
         if self.secret_string is not None and self.secret_binary is not None:
             raise aws_error(INVALID_PARAMETER, "send either SecretString or SecretBinary, not both")

@@ -121,21 +121,21 @@ class AwsGateway:
         try:
             body = await receive_body(receive, self._interceptor.intake)
             entry = _ENTRIES.get(_operation(scope), _UNKNOWN)
-            answer = await self._interceptor.serve(entry, call_of, scope, self._serve_request, (scope, body))
-            encoded = dumps(answer.body).encode()
+            response = await self._interceptor.serve(entry, call_of, scope, self._serve_request, (scope, body))
+            encoded = dumps(response.body).encode()
             self._interceptor.outflow.check(len(encoded))
         except HoldfastError as error:
-            answer = error_response(error)
-            encoded = dumps(answer.body).encode()
+            response = error_response(error)
+            encoded = dumps(response.body).encode()
         headers = [
             (b"content-type", b"application/x-amz-json-1.1"),
             (b"content-length", b"%d" % len(encoded)),
             (b"cache-control", b"no-store"),
             (b"x-amzn-requestid", request_id.encode()),
             (b"date", format_datetime(self._now(), usegmt=True).encode()),  # clients correct their clock skew with it
-            *answer.headers,
+            *response.headers,
         ]
-        start = {"type": "http.response.start", "status": answer.status, "headers": headers}
+        start = {"type": "http.response.start", "status": response.status, "headers": headers}
         await self._interceptor.outflow.send(send, len(encoded), start, {"type": "http.response.body", "body": encoded})
 
     async def _serve_request(self, request: tuple[Scope, bytes], call: Call) -> AwsResponse:
@@ -144,12 +144,12 @@ class AwsGateway:
         said = _signature_of(scope, body, now)
         token = token_of(said.token, "X-Amz-Security-Token")
         signer = await self._signer(said.key_id, token)
-        if signer is None or not said.made_with(signer.secret):
+        if signer is None or not said.is_signed_with(signer.secret):
             await self._record_failure(call)
             signer = await self._signer(said.key_id, token)  # this node has now caught up, so it knows new keys
             if signer is None:
                 raise aws_error("UnrecognizedClientException", "the access key does not exist or was revoked")
-            if not said.made_with(signer.secret):
+            if not said.is_signed_with(signer.secret):
                 raise aws_error(
                     "InvalidSignatureException", "the signature does not match: check the secret access key"
                 )
@@ -199,7 +199,7 @@ async def token_of_access_key(
         key = await signer(signature.key_id, "")
     except HoldfastError:
         return ""
-    return key.token if key is not None and signature.made_with(key.secret) else ""
+    return key.token if key is not None and signature.is_signed_with(key.secret) else ""
 
 
 def _signature_of(scope: Scope, body: bytes, now: datetime) -> Signature:

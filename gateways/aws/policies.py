@@ -70,8 +70,8 @@ async def validate(account: Account) -> dict[str, Any]:
     return {"PolicyValidationPassed": not errors, "ValidationErrors": errors}
 
 
-async def _resolve(account: Account, asked: _Named) -> tuple[str, dict[str, Any]]:
-    if asked.policy_name != DEFAULT:
+async def _resolve(account: Account, request: _Named) -> tuple[str, dict[str, Any]]:
+    if request.policy_name != DEFAULT:
         raise aws_error(INVALID_PARAMETER, "a secret has only one resource policy, whose PolicyName is default")
-    path, secret = await account.found(asked.secret_id, account.described)
-    return path, {**account.shown(path, secret), "PolicyName": DEFAULT}
+    path, secret = await account.found(request.secret_id, account.described)
+    return path, {**account.identity_fields(path, secret), "PolicyName": DEFAULT}

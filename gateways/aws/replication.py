@@ -38,17 +38,17 @@ class _Remove(ById, frozen=True, kw_only=True):
 
 async def add(account: Account) -> dict[str, Any]:
     """ReplicateSecretToRegions."""
-    asked = account.members(_Add)
-    path, found = await account.found(asked.secret_id, account.described)
-    regions = dict.fromkeys([*found["replicas"], *regions_of(account, asked.add_replica_regions)])
+    request = account.members(_Add)
+    path, found = await account.found(request.secret_id, account.described)
+    regions = dict.fromkeys([*found["replicas"], *regions_of(account, request.add_replica_regions)])
     return await _changed(account, path, list(regions))
 
 
 async def remove(account: Account) -> dict[str, Any]:
     """RemoveRegionsFromReplication."""
-    asked = account.members(_Remove)
-    path, found = await account.found(asked.secret_id, account.described)
-    gone = set(asked.remove_replica_regions)
+    request = account.members(_Remove)
+    path, found = await account.found(request.secret_id, account.described)
+    gone = set(request.remove_replica_regions)
     if not gone <= set(found["replicas"]):
         raise aws_error(INVALID_REQUEST, "the secret has no replica in one of these regions")
     return await _changed(account, path, [one for one in found["replicas"] if one not in gone])
@@ -68,7 +68,7 @@ async def stop(account: Account) -> dict[str, Any]:
         )
     given = {"replicas": [one for one in found["replicas"] if one != here], "exists": True, "details": True}
     changed = await account.ask(Operation.UPDATE, f"metadata/{path}", given)
-    return {"ARN": account.shown(path, changed)["ARN"]}
+    return {"ARN": account.identity_fields(path, changed)["ARN"]}
 
 
 def regions_of(account: Account, replicas: tuple[Replica, ...]) -> list[str]:
@@ -82,8 +82,8 @@ def regions_of(account: Account, replicas: tuple[Replica, ...]) -> list[str]:
 async def _changed(account: Account, path: str, regions: list[str]) -> dict[str, Any]:
     given = {"replicas": regions, "exists": True, "details": True}
     changed = await account.ask(Operation.UPDATE, f"metadata/{path}", given)
-    answer = account.shown(path, changed)
-    return {"ARN": answer["ARN"], "ReplicationStatus": await statuses(account, changed)}
+    response = account.identity_fields(path, changed)
+    return {"ARN": response["ARN"], "ReplicationStatus": await statuses(account, changed)}
 
 
 async def statuses(account: Account, secret: dict[str, Any]) -> list[dict[str, Any]]:

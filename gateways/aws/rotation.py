@@ -32,7 +32,7 @@ async def rotate(account: Account) -> dict[str, Any]:
     """RotateSecret."""
     params = account.members(_Rotate)
     path, secret = await account.found(params.secret_id, account.described)
-    rules, shown = params.rotation_rules, account.shown(path, secret)
+    rules, shown = params.rotation_rules, account.identity_fields(path, secret)
     if rules.automatically_after_days and rules.schedule_expression:
         raise aws_error(INVALID_PARAMETER, "send either AutomaticallyAfterDays or ScheduleExpression, not both")
     data = {
@@ -52,7 +52,7 @@ async def cancel(account: Account) -> dict[str, Any]:
     """CancelRotateSecret."""
     path, secret = await account.found(account.members(ById).secret_id, account.described)
     stopped = await account.ask(Operation.DELETE, f"rotation/{path}")
-    return account.shown(path, secret) | without_none(VersionId=stopped.get("version_id") or None)
+    return account.identity_fields(path, secret) | without_none(VersionId=stopped.get("version_id") or None)
 
 
 def rotation_of(rotation: dict[str, Any] | None) -> dict[str, Any]:

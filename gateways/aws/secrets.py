@@ -100,12 +100,12 @@ async def create(account: Account) -> dict[str, Any]:
         "key": account.places.key_of(params.kms_key_id) if params.kms_key_id else None,
     }
     try:
-        if params.given:
+        if params.has_value:
             response = await _write(account, path, params, settings=settings, tags=tags, options={"exists": False})
             del response["VersionStages"]
         else:
             fields = {**settings, "tags": tags or None, "exists": False, "details": True}
-            response = account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
+            response = account.identity_fields(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
     except FailedPrecondition as error:
         if error.details.get("kind") != DELETED:
             raise
@@ -130,7 +130,7 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
     path, secret = await account.found(secret_id, read)
     metadata = secret["metadata"]
     return {
-        **account.shown(path, secret["secret"]),
+        **account.identity_fields(path, secret["secret"]),
         "VersionId": metadata["version_id"],
         **({"SecretString": secret["text"]} if "text" in secret else {"SecretBinary": secret["binary"]}),
         **({"VersionStages": metadata["stages"]} if metadata["stages"] else {}),
@@ -141,7 +141,7 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
 async def put_value(account: Account) -> dict[str, Any]:
     """PutSecretValue."""
     params = account.members(_Put)
-    if not params.given:
+    if not params.has_value:
         raise aws_error(INVALID_REQUEST, "SecretString or SecretBinary is required")
     path = await account.path(params.secret_id)
     return await _write(account, path, params, stages=params.version_stages, options={"exists": True})
@@ -154,12 +154,12 @@ async def update(account: Account) -> dict[str, Any]:
     settings = {"description": params.description}
     if params.kms_key_id is not None:
         settings["key"] = account.places.key_of(params.kms_key_id)
-    if params.given:
+    if params.has_value:
         response = await _write(account, path, params, settings=settings, options={"exists": True})
         del response["VersionStages"]
         return response
     fields = {**settings, "exists": True, "details": True}
-    return account.shown(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
+    return account.identity_fields(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:
@@ -177,7 +177,7 @@ async def _write(account: Account, path: str, value: Value, **members: Any) -> d
     }
     response = await account.ask(Operation.UPDATE, f"data/{path}", data)
     return {
-        **account.shown(path, response["secret"]),
+        **account.identity_fields(path, response["secret"]),
         "VersionId": response["version_id"],
         "VersionStages": response["stages"],
     }
@@ -196,7 +196,7 @@ async def describe(account: Account) -> dict[str, Any]:
 
 def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]:
     """Return the fields that DescribeSecret and ListSecrets share."""
-    return {**account.shown(path, secret), **rotation_of(secret["rotation"])} | without_none(
+    return {**account.identity_fields(path, secret), **rotation_of(secret["rotation"])} | without_none(
         Description=secret["description"] or None,
         KmsKeyId=account.places.key_arn(secret["key"]) if secret["key"] else None,
         LastChangedDate=unix_time(secret["changed_time"]),
@@ -228,7 +228,7 @@ async def delete(account: Account) -> dict[str, Any]:
     path, secret = await account.found(params.secret_id, account.described)
     _check_unreplicated(secret)
     deleted = await account.ask(Operation.DELETE, f"metadata/{path}", {"recovery_window": (days or 30) * DAY_S})
-    return {**account.shown(path, secret), "DeletionDate": unix_time(deleted["purge_time"])}
+    return {**account.identity_fields(path, secret), "DeletionDate": unix_time(deleted["purge_time"])}
 
 
 def _check_unreplicated(secret: dict[str, Any]) -> None:
@@ -246,13 +246,13 @@ async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
         if error.details or secret_id.startswith("arn:"):
             raise
         path, secret = path_of(secret_id), {"id": ""}
-    return {**account.shown(path, secret), "DeletionDate": account.now.timestamp()}
+    return {**account.identity_fields(path, secret), "DeletionDate": account.now.timestamp()}
 
 
 async def restore(account: Account) -> dict[str, Any]:
     """RestoreSecret."""
     path = await account.path(account.members(ById).secret_id)
-    return account.shown(path, await account.ask(Operation.UPDATE, f"recover/{path}"))
+    return account.identity_fields(path, await account.ask(Operation.UPDATE, f"recover/{path}"))
 
 
 async def move_stage(account: Account) -> dict[str, Any]:
@@ -264,7 +264,7 @@ async def move_stage(account: Account) -> dict[str, Any]:
         "move_to": params.move_to_version_id,
         "remove_from": params.remove_from_version_id,
     }
-    return account.shown(path, await account.ask(Operation.UPDATE, f"stages/{path}", data))
+    return account.identity_fields(path, await account.ask(Operation.UPDATE, f"stages/{path}", data))
 
 
 async def list_versions(account: Account) -> dict[str, Any]:
@@ -291,7 +291,7 @@ async def list_versions(account: Account) -> dict[str, Any]:
         )
         for version in page
     ]
-    return {**account.shown(path, secret), "Versions": shown} | without_none(NextToken=more)
+    return {**account.identity_fields(path, secret), "Versions": shown} | without_none(NextToken=more)
 
 
 def page_after(token: str | None) -> str:

@@ -41,7 +41,7 @@ class Signature(msgspec.Struct, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return "<Signature>"
 
-    def made_with(self, secret: str) -> bool:
+    def is_signed_with(self, secret: str) -> bool:
         """Return, in constant time, whether this secret key produced the signature."""
         return hmac.compare_digest(self.signature_by(secret), self.signature)
 

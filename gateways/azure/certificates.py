@@ -32,7 +32,7 @@ class ChangedCertificate(msgspec.Struct, frozen=True, kw_only=True):
     attributes: Attributes | None = None
     tags: dict[str, str] | None = None
 
-    def said(self) -> dict[str, Any]:
+    def to_parameters(self) -> dict[str, Any]:
         """Return the version's attributes as engine parameters."""
         return {"enabled": self.attributes.enabled if self.attributes else None, "tags": self.tags}
 
@@ -82,7 +82,7 @@ async def serve(vault: Vault) -> AzureResponse:
         case "POST", [name, "create"]:
             new = vault.asked.members(ChangedCertificate)
             await _check_free(vault, name)
-            data = {**policies.to_engine(new.policy), **new.said()}
+            data = {**policies.to_engine(new.policy), **new.to_parameters()}
             response = await vault.ask(Operation.UPDATE, f"{mount}/certificates/{name}", data)
             # Clients fetch the result only after polling, so report "inProgress" even if the operation is complete.
             return _operation(vault, name, {**response, "status": "inProgress"}, status=202)
@@ -103,7 +103,7 @@ async def serve(vault: Vault) -> AzureResponse:
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
             return _bundle(vault, await vault.ask(Operation.READ, path))
         case "PATCH", [name] | [name, _]:
-            said = vault.asked.members(ChangedCertificate).said()
+            said = vault.asked.members(ChangedCertificate).to_parameters()
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
             return _bundle(vault, await vault.ask(Operation.UPDATE, path, said))
         case _:
@@ -171,7 +171,7 @@ async def _exists(vault: Vault, path: str) -> bool:
 async def _import(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(ImportedCertificate)
     await _check_free(vault, name)
-    data = {**policies.to_engine(new.policy), **new.said(), "bundle": new.value, "password": new.pwd}
+    data = {**policies.to_engine(new.policy), **new.to_parameters(), "bundle": new.value, "password": new.pwd}
     return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", data))
 
 
@@ -192,7 +192,7 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
             raise unsupported_path()
         body = vault.asked.members(MergedCertificate)
         pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----" for encoded in body.x5c)
-        data = {"certificates": pem, **body.said()}
+        data = {"certificates": pem, **body.to_parameters()}
         return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
     operations = {"GET": Operation.READ, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
     if method not in operations:

@@ -62,11 +62,11 @@ def error_response(error: HoldfastError, kind: str = "", method: str = "GET") ->
     return AzureResponse(status, {"error": described}, retry)
 
 
-def challenge(place: VaultHost) -> tuple[bytes, bytes]:
+def challenge(vault_host: VaultHost) -> tuple[bytes, bytes]:
     """Return the WWW-Authenticate header, which tells clients where to log in and for which resource.
 
     The name "adfs" marks a non-Microsoft authority: clients then skip instance discovery and accept any configured
     tenant.
     """
-    text = f'Bearer authorization="{place.url}/adfs", resource="{place.resource}"'
+    text = f'Bearer authorization="{vault_host.url}/adfs", resource="{vault_host.resource}"'
     return b"www-authenticate", text.encode("latin-1")

@@ -51,17 +51,17 @@ class AzureGateway:
         try:
             path = path_of(scope["raw_path"])
             kind = path[0]
-            answer = await self._serve(scope, receive, path)
+            response = await self._serve(scope, receive, path)
         except HoldfastError as error:
-            answer = error_response(error, kind, scope["method"])
+            response = error_response(error, kind, scope["method"])
             if isinstance(error, Unauthenticated):
-                place = resolve_host(header(scope["headers"], b"host"), self._places)
-                answer = answer._replace(headers=(challenge(place),))
-        body = b"" if answer.body is None else dumps(answer.body).encode()
-        headers = [*_HEADERS, *answer.headers, (b"content-length", b"%d" % len(body))]
-        if answer.body is not None:
+                vault_host = resolve_host(header(scope["headers"], b"host"), self._places)
+                response = response._replace(headers=(challenge(vault_host),))
+        body = b"" if response.body is None else dumps(response.body).encode()
+        headers = [*_HEADERS, *response.headers, (b"content-length", b"%d" % len(body))]
+        if response.body is not None:
             headers.append(_JSON)
-        await send({"type": "http.response.start", "status": answer.status, "headers": headers})
+        await send({"type": "http.response.start", "status": response.status, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
     async def _serve(self, scope: Scope, receive: Receive, path: tuple[str, ...]) -> AzureResponse:
@@ -70,7 +70,7 @@ class AzureGateway:
             method=scope["method"],
             path=path,
             query=query_of(scope["query_string"]),
-            place=resolve_host(header(headers, b"host"), self._places),
+            vault_host=resolve_host(header(headers, b"host"), self._places),
             token=bearer_of(headers),
             body=await receive_body(receive, self._interceptor.intake),
         )
@@ -87,13 +87,13 @@ class AzureGateway:
             _ENTRIES[path[0]], _call_of, (scope, azure_request), self._answer, azure_request
         )
 
-    async def _login(self, asked: AzureRequest, call: Call) -> AzureResponse:
-        return await login.serve(self._handle, self._places, asked, call)
+    async def _login(self, request: AzureRequest, call: Call) -> AzureResponse:
+        return await login.serve(self._handle, self._places, request, call)
 
-    async def _answer(self, asked: AzureRequest, call: Call) -> AzureResponse:
-        if is_large(asked.body):
-            await self._bodies.authenticate(call, Operation.UPDATE, asked.path[0])
-        return await _SERVED[asked.path[0]](Vault(self._handle, call, asked, self._places))
+    async def _answer(self, request: AzureRequest, call: Call) -> AzureResponse:
+        if is_large(request.body):
+            await self._bodies.authenticate(call, Operation.UPDATE, request.path[0])
+        return await _SERVED[request.path[0]](Vault(self._handle, call, request, self._places))
 
 
 def _call_of(source: tuple[Scope, AzureRequest], call_id: str) -> Call:

@@ -75,9 +75,9 @@ def type_of(kty: str, size: int | None, curve: str) -> str:
             raise InvalidArgument("kty must be RSA, EC or oct, or one of these with -HSM", field="kty")
 
 
-def operations_of(given: Sequence[str] | None) -> list[str] | None:
+def operations_of(value: Sequence[str] | None) -> list[str] | None:
     """Convert `key_ops` to transit's operation names."""
-    operations = None if given is None else [_OPERATIONS.get(name, name) for name in given]
+    operations = None if value is None else [_OPERATIONS.get(name, name) for name in value]
     if operations is not None and not set(operations) <= set(_OURS):
         raise InvalidArgument(
             "key_ops may contain only encrypt, decrypt, sign, verify, wrapKey and unwrapKey", field="key_ops"

@@ -10,7 +10,7 @@ import msgspec
 from holdfast.core.request import Operation
 from holdfast.gateways.azure import jwk
 from holdfast.gateways.azure.jwk import Jwk
-from holdfast.gateways.azure.managed import ask_for_key, check_own, in_certificates, page_with_certificates
+from holdfast.gateways.azure.managed import call_key_engine, check_own, in_certificates, page_with_certificates
 from holdfast.gateways.azure.periods import days_of, period_of
 from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
@@ -137,7 +137,7 @@ async def serve(vault: Vault) -> AzureResponse:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
             version = (rest[1] if len(rest) > 1 else "") or LATEST
-            return _bundle(vault, await ask_for_key(vault, Operation.READ, f"versions/{name}/{version}"))
+            return _bundle(vault, await call_key_engine(vault, Operation.READ, f"versions/{name}/{version}"))
         case "PATCH", [name] | [name, _]:
             return await _update(vault, name, (rest[1] if len(rest) > 1 else "") or LATEST)
         case "POST", [name, version, use] if use in _USES:
@@ -210,7 +210,7 @@ async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse
     for member in ("iv", "tag", "aad"):
         if text := getattr(params, member):
             data[member] = to_base64(text, member)
-    response = await ask_for_key(vault, Operation.UPDATE, f"jose/{use}/{name}", data)
+    response = await call_key_engine(vault, Operation.UPDATE, f"jose/{use}/{name}", data)
     if use == "verify":
         return AzureResponse(200, {"value": response["valid"]})
     answer = {"kid": vault.url("keys", name, response["id"])}
@@ -288,7 +288,7 @@ async def _list(vault: Vault, folder: str) -> AzureResponse:
 async def _versions(vault: Vault, name: str) -> AzureResponse:
     limit = vault.asked.page_size()
     data = {"after": vault.after() or None, "limit": limit}
-    response = await ask_for_key(vault, Operation.LIST, f"versions/{name}", data)
+    response = await call_key_engine(vault, Operation.LIST, f"versions/{name}", data)
     items = [_item(vault, response["key_info"][number], version=True) for number in response["keys"]]
     return vault.page(items, "" if is_last(len(items), limit) else response["keys"][-1])
 

@@ -34,16 +34,16 @@ def is_login(path: tuple[str, ...]) -> bool:
     return path[1:] in _PATHS
 
 
-async def serve(handle: Handle, places: AzureConfig, asked: AzureRequest, call: Call) -> AzureResponse:
+async def serve(handle: Handle, places: AzureConfig, request: AzureRequest, call: Call) -> AzureResponse:
     """Serve one request. The tenant at the start of the path is ignored."""
-    if asked.path[-1] == "openid-configuration":
-        return AzureResponse(200, _configuration(asked.place.url, asked.path[0]))
-    if asked.path[-1] == "keys":
+    if request.path[-1] == "openid-configuration":
+        return AzureResponse(200, _configuration(request.vault_host.url, request.path[0]))
+    if request.path[-1] == "keys":
         return AzureResponse(200, {"keys": []})  # tokens are opaque, not signed
-    if asked.method != "POST":
+    if request.method != "POST":
         return AzureResponse(405, {"error": "invalid_request", "error_description": "a token request must use POST"})
     try:
-        path, data = _login(places, asked.body)
+        path, data = _login(places, request.body)
         response = await handle(request_of(call, Operation.UPDATE, path, data))
     except (InvalidArgument, Unauthenticated, PermissionDenied, NotFound) as error:
         status, code = (400, "invalid_request") if isinstance(error, InvalidArgument) else (401, "invalid_client")

@@ -15,7 +15,7 @@ _PART = "certificates"
 """Marks the pages of a list that contain only certificates."""
 
 
-async def ask_for_key(
+async def call_key_engine(
     vault: Vault, operation: Operation, path: str, data: dict[str, Any] | None = None
 ) -> dict[str, Any]:
     """Send a request to the transit mount, or to the certificates mount if transit has no such key. path: in the

@@ -43,7 +43,7 @@ class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
     method: str
     path: tuple[str, ...]
     query: Mapping[str, str]
-    place: VaultHost
+    vault_host: VaultHost
     token: str
     body: bytes = b""
 
@@ -107,14 +107,14 @@ def bearer_of(headers: Sequence[tuple[bytes, bytes]]) -> str:
     return token_of(token.strip(), "Authorization") if scheme.lower() == "bearer" else ""
 
 
-def call_of(call_id: str, asked: AzureRequest, remote_address: str, certificates: tuple[str, ...]) -> Call:
+def call_of(call_id: str, request: AzureRequest, remote_address: str, certificates: tuple[str, ...]) -> Call:
     """Return the metadata of the call."""
     return Call(
         id=call_id,
-        token=asked.token,
+        token=request.token,
         timeout_s=timeout_of(None),
         remote_address=remote_address,
-        namespace=asked.place.namespace,
+        namespace=request.vault_host.namespace,
         certificates=certificates,
     )
 

@@ -31,7 +31,7 @@ class ChangedSecret(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     attributes: Attributes | None = None
     tags: dict[str, str] | None = None
 
-    def given(self) -> dict[str, Any]:
+    def to_parameters(self) -> dict[str, Any]:
         """Return the attributes as engine parameters."""
         attributes = self.attributes or Attributes()
         return {
@@ -80,7 +80,7 @@ async def _serve(vault: Vault) -> AzureResponse:
             return AzureResponse(200, _bundle(vault, response["path"], _current(response)))
         case "PUT", [name]:
             new = vault.asked.members(NewSecret)
-            data = {"text": new.value, "details": True, **new.given()}
+            data = {"text": new.value, "details": True, **new.to_parameters()}
             response = await vault.ask(Operation.UPDATE, f"{mount}/data/{name}", data)
             return AzureResponse(200, {"value": new.value, **_bundle(vault, name, response)})
         case "DELETE", [name]:
@@ -96,7 +96,10 @@ async def _serve(vault: Vault) -> AzureResponse:
         case "GET", [name] | [name, _]:
             return await _read(vault, name, rest[1] if len(rest) > 1 else "")
         case "PATCH", [name] | [name, _]:
-            data = {**vault.asked.members(ChangedSecret).given(), "version_id": (rest[1] if len(rest) > 1 else "")}
+            data = {
+                **vault.asked.members(ChangedSecret).to_parameters(),
+                "version_id": (rest[1] if len(rest) > 1 else ""),
+            }
             response = await vault.ask(Operation.UPDATE, f"{mount}/attributes/{name}", data)
             return AzureResponse(200, _bundle(vault, name, response))
         case _:

@@ -32,10 +32,10 @@ Handle = Callable[[Request], Awaitable[Response]]
 class Vault:
     """The context of one request. handle: `Core.handle`."""
 
-    def __init__(self, handle: Handle, call: Call, asked: AzureRequest, places: AzureConfig) -> None:
+    def __init__(self, handle: Handle, call: Call, request: AzureRequest, places: AzureConfig) -> None:
         self._handle = handle
         self._call = call
-        self.asked = asked
+        self.asked = request
         self.places = places
         self.recovery: dict[str, Any] = {}
         """The mount's recovery settings, from the last response that had them."""
@@ -51,7 +51,7 @@ class Vault:
 
     def url(self, *path: str) -> str:
         """Return the URL of an object in the vault, which is its id."""
-        return "/".join((self.asked.place.url, *(quote(part, safe="") for part in path)))
+        return "/".join((self.asked.vault_host.url, *(quote(part, safe="") for part in path)))
 
     def page(self, items: Iterable[dict[str, Any]], last: str, part: str = "") -> AzureResponse:
         """Return a page of a list.

@@ -164,7 +164,7 @@ class Interceptor:
         """The number of unary calls in progress."""
         return self._in_flight
 
-    def under_way(self) -> list[tuple[Entry, Call, float]]:
+    def calls_in_progress(self) -> list[tuple[Entry, Call, float]]:
         """Return every call in progress, with its duration in seconds."""
         now = self._runtime.monotonic()
         return [(entry, call, now - started) for _, started, entry, call in self._running.values()]

@@ -69,19 +69,19 @@ class _Waiter(NamedTuple):
 class Lane:
     """A FIFO queue that admits `ITERATION_BYTES` at a time, in at most half of the event loop's time.
 
-    has_room: whether the node may take another request of this lane. cpu_clock: CPU seconds of the event loop's thread.
+    has_capacity: whether the node may take another request in the lane. cpu_clock: event loop CPU seconds.
     """
 
     def __init__(
         self,
         *,
         waiting_max: int,
-        has_room: Callable[[], bool],
+        has_capacity: Callable[[], bool],
         clock: Callable[[], float],
         cpu_clock: Callable[[], float],
     ) -> None:
         self._waiting_max = waiting_max
-        self._has_room = has_room
+        self._has_capacity = has_capacity
         self._clock = clock
         self._cpu_clock = cpu_clock
         self._waiting: deque[_Waiter] = deque()
@@ -91,7 +91,7 @@ class Lane:
 
     def is_open(self) -> bool:
         """Return whether a request would be admitted without waiting."""
-        return not self._waiting and self._budget > 0 and self._has_room()
+        return not self._waiting and self._budget > 0 and self._has_capacity()
 
     async def admit(self, size: int) -> bool:
         """Wait until `size` bytes of input may be processed. Return False if the request is to be rejected."""
@@ -112,11 +112,11 @@ class Lane:
     def _release(self) -> None:
         """Renew the budget, and spend it on the requests that have waited longest."""
         self._budget = ITERATION_BYTES
-        has_room = self._has_room()
+        has_capacity = self._has_capacity()
         if self._waiting:
-            self._decide(has_room=has_room)
+            self._decide(has_capacity=has_capacity)
         self._scheduled = bool(self._waiting) or self._budget < ITERATION_BYTES
-        if not has_room and self._scheduled:
+        if not has_capacity and self._scheduled:
             asyncio.get_running_loop().call_later(POLL_S, self._release)
         elif self._scheduled:
             asyncio.get_running_loop().call_soon(self._rest, self._cpu_clock())
@@ -130,13 +130,13 @@ class Lane:
         else:
             self._release()
 
-    def _decide(self, *, has_room: bool) -> None:
+    def _decide(self, *, has_capacity: bool) -> None:
         oldest_cpu_s, oldest_s = self._cpu_clock() - WAIT_CPU_S_MAX, self._clock() - WAIT_S_MAX
         while self._waiting:
             waiter = self._waiting[0]
             expired = waiter.since_cpu_s < oldest_cpu_s or waiter.since_s < oldest_s
             if not waiter.admitted.cancelled():
-                if not expired and (self._budget <= 0 or not has_room):
+                if not expired and (self._budget <= 0 or not has_capacity):
                     return
                 waiter.admitted.set_result(not expired)
                 self._budget -= 0 if expired else REQUEST_BYTES + waiter.size
@@ -207,7 +207,7 @@ class LoadShedder:
     """An ASGI application around `app`. It rejects a request by raising Overloaded from `receive`, so each gateway
     returns the error in its own protocol.
 
-    overdue: whether consensus is waiting for the event loop. has_room: whether the node may take another
+    overdue: whether consensus is waiting for the event loop. has_capacity: whether the node may take another
     unauthenticated request. on_request: called for every request. on_shed: called with the lane of a rejected request.
     """
 
@@ -217,7 +217,7 @@ class LoadShedder:
         credentials: Credentials,
         *,
         overdue: Callable[[], bool],
-        has_room: Callable[[], bool],
+        has_capacity: Callable[[], bool],
         on_request: Callable[[], None],
         on_shed: Callable[[str], None],
         clock: Callable[[], float],
@@ -229,9 +229,9 @@ class LoadShedder:
         self._on_request = on_request
         self._on_shed = on_shed
         self._lanes = {
-            HEALTH: Lane(waiting_max=HEALTH_WATCHES_MAX, has_room=lambda: True, clock=clock, cpu_clock=cpu_clock),
-            UNSEAL: Lane(waiting_max=WAITING_MAX, has_room=lambda: True, clock=clock, cpu_clock=cpu_clock),
-            OTHER: Lane(waiting_max=WAITING_MAX, has_room=has_room, clock=clock, cpu_clock=cpu_clock),
+            HEALTH: Lane(waiting_max=HEALTH_WATCHES_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=cpu_clock),
+            UNSEAL: Lane(waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=cpu_clock),
+            OTHER: Lane(waiting_max=WAITING_MAX, has_capacity=has_capacity, clock=clock, cpu_clock=cpu_clock),
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

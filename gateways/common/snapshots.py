@@ -57,20 +57,20 @@ class SnapshotStreams:
         restore_request = msgspec.structs.replace(request, operation=Operation.UPDATE, path=path, timeout_s=RESTORE_S)
         async with self._allowed(restore_request, asks=False):
             pass  # the leader authorizes the restore, with MFA; this check protects the local disk
-        sha256 = await self._take_in(parts)
+        sha256 = await self._receive_file(parts)
         data = {"sha256": sha256.hex(), "holder": self._node_id}
-        answer = await self._handle(msgspec.structs.replace(restore_request, data=data))
-        if answer.wrap_info is not None:
-            raise ApprovalRequired(answer)
-        return answer
+        response = await self._handle(msgspec.structs.replace(restore_request, data=data))
+        if response.wrap_info is not None:
+            raise ApprovalRequired(response)
+        return response
 
-    async def _take_in(self, parts: AsyncIterator[bytes]) -> bytes:
+    async def _receive_file(self, parts: AsyncIterator[bytes]) -> bytes:
         """Receive the file, store it durably, verify it, and return its SHA-256."""
         work, spool = self._distribution.work, self._distribution.spool
         incoming = await work(spool.begin)
         try:
             while (part := await anext(parts, None)) is not None:
-                await work(lambda part=part: spool.check_room(2 * len(part)))  # type: ignore[misc]
+                await work(lambda part=part: spool.check_disk_space(2 * len(part)))  # type: ignore[misc]
                 await work(lambda part=part: incoming.write(part))  # type: ignore[misc]
             return await work(incoming.keep)
         finally:

@@ -100,11 +100,11 @@ class KvService:
         responses = iter(await self._read_all([read for read in reads if isinstance(read, Request)]))
         results: list[bytes] = []
         for read in reads:
-            answer = next(responses) if isinstance(read, Request) else read
-            if isinstance(answer, Response) and is_expensive(answer):
-                results += await json_worker.run(_result, answer)
+            response = next(responses) if isinstance(read, Request) else read
+            if isinstance(response, Response) and is_expensive(response):
+                results += await json_worker.run(_result, response)
             else:
-                results += _result(answer)
+                results += _result(response)
         return Encoded(results)
 
     @rpc
@@ -121,9 +121,9 @@ class KvService:
         after = decode_page_token(message.page_token)
         if after:
             data["after"] = after
-        answer = _require_data(await self._ask(call, Operation.LIST, path, data))
-        keys: list[str] = answer["keys"]
-        return pb.ListResponse(keys=keys, next_page_token=encode_page_token(keys[-1]) if answer.get("more") else "")
+        response = _require_data(await self._ask(call, Operation.LIST, path, data))
+        keys: list[str] = response["keys"]
+        return pb.ListResponse(keys=keys, next_page_token=encode_page_token(keys[-1]) if response.get("more") else "")
 
     @rpc
     async def Delete(self, message: pb.DeleteRequest, call: Call) -> pb.DeleteResponse:
@@ -204,10 +204,10 @@ def _read_or_error(message: pb.GetRequest, template: Request) -> Request | Holdf
         return error
 
 
-def _result(answer: Response | HoldfastError) -> Sequence[bytes]:
+def _result(response: Response | HoldfastError) -> Sequence[bytes]:
     try:
-        if isinstance(answer, Response):
-            return kv_messages.secret_in_batch(_require_data(answer), answer.derived)
+        if isinstance(response, Response):
+            return kv_messages.secret_in_batch(_require_data(response), response.derived)
     except HoldfastError as error:
-        answer = error
-    return (kv_messages.failure_in_batch(answer),)
+        response = error
+    return (kv_messages.failure_in_batch(response),)

@@ -49,19 +49,19 @@ class Reflection:
             yield self._answer(message)
 
     def _answer(self, message: pb.ServerReflectionRequest) -> pb.ServerReflectionResponse:
-        answer = pb.ServerReflectionResponse(valid_host=message.host, original_request=message)
+        response = pb.ServerReflectionResponse(valid_host=message.host, original_request=message)
         request_kind = message.WhichOneof("message_request")
         try:
             if request_kind == "list_services":
                 names = [pb.ServiceResponse(name=name) for name in self._services]
-                answer.list_services_response.service.extend(names)
+                response.list_services_response.service.extend(names)
             elif request_kind == "file_by_filename":
-                _add(answer, self._find(lambda pool: pool.FindFileByName(message.file_by_filename)))
+                _add(response, self._find(lambda pool: pool.FindFileByName(message.file_by_filename)))
             elif request_kind == "file_containing_symbol":
-                _add(answer, self._find(lambda pool: _file_of(pool, message.file_containing_symbol)))
+                _add(response, self._find(lambda pool: _file_of(pool, message.file_containing_symbol)))
             elif request_kind == "file_containing_extension":
                 asked_for = message.file_containing_extension
-                _add(answer, self._find(lambda pool: _extended(pool, asked_for)))
+                _add(response, self._find(lambda pool: _extended(pool, asked_for)))
             elif request_kind == "all_extension_numbers_of_type":
                 name = message.all_extension_numbers_of_type
                 numbers = self._find(
@@ -69,13 +69,13 @@ class Reflection:
                         extension.number for extension in pool.FindAllExtensions(pool.FindMessageTypeByName(name))
                     ]
                 )
-                answer.all_extension_numbers_response.base_type_name = name
-                answer.all_extension_numbers_response.extension_number.extend(sorted(numbers))
+                response.all_extension_numbers_response.base_type_name = name
+                response.all_extension_numbers_response.extension_number.extend(sorted(numbers))
             else:
-                _fail(answer, code_pb2.INVALID_ARGUMENT, "the reflection request is empty")
+                _fail(response, code_pb2.INVALID_ARGUMENT, "the reflection request is empty")
         except KeyError:
-            _fail(answer, code_pb2.NOT_FOUND, "this node has no file or symbol with that name")
-        return answer
+            _fail(response, code_pb2.NOT_FOUND, "this node has no file or symbol with that name")
+        return response
 
     def _find(self, look: Callable[[Any], T]) -> T:
         """Look a symbol up in both descriptor pools. Raises KeyError if neither has it."""
@@ -100,13 +100,13 @@ def _file_of(pool: Any, name: str) -> FileDescriptor:
     raise KeyError(name)
 
 
-def _extended(pool: Any, asked: pb.ExtensionRequest) -> FileDescriptor:
-    extended = pool.FindMessageTypeByName(asked.containing_type)
-    file: FileDescriptor = pool.FindExtensionByNumber(extended, asked.extension_number).file
+def _extended(pool: Any, request: pb.ExtensionRequest) -> FileDescriptor:
+    extended = pool.FindMessageTypeByName(request.containing_type)
+    file: FileDescriptor = pool.FindExtensionByNumber(extended, request.extension_number).file
     return file
 
 
-def _add(answer: pb.ServerReflectionResponse, file: FileDescriptor) -> None:
+def _add(response: pb.ServerReflectionResponse, file: FileDescriptor) -> None:
     """Add a file to the response, followed by its transitive imports."""
     files = {file.name: file}
     waiting = [file]
@@ -115,14 +115,14 @@ def _add(answer: pb.ServerReflectionResponse, file: FileDescriptor) -> None:
             if imported.name not in files:
                 files[imported.name] = imported
                 waiting.append(imported)
-    answer.file_descriptor_response.file_descriptor_proto.extend(
+    response.file_descriptor_response.file_descriptor_proto.extend(
         descriptor.serialized_pb for descriptor in files.values()
     )
 
 
-def _fail(answer: pb.ServerReflectionResponse, code: int, message: str) -> None:
-    answer.error_response.error_code = code
-    answer.error_response.error_message = message
+def _fail(response: pb.ServerReflectionResponse, code: int, message: str) -> None:
+    response.error_response.error_code = code
+    response.error_response.error_message = message
 
 
 def _pool_of_v1() -> DescriptorPool:

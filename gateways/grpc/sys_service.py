@@ -35,9 +35,9 @@ class SysService:
     @probe
     async def Unseal(self, message: pb.UnsealRequest, call: Call) -> pb.UnsealResponse:
         data = {"key": message.share, "reset": message.reset, "cluster": message.cluster}
-        answer = await ask(self._handle, call, Operation.UPDATE, "sys/unseal", data, key="share")
-        members = [pb.MemberUnseal(**member) for member in answer["members"]]
-        return pb.UnsealResponse(status=_status(answer), members=members, cluster_done=answer["cluster_done"])
+        response = await ask(self._handle, call, Operation.UPDATE, "sys/unseal", data, key="share")
+        members = [pb.MemberUnseal(**member) for member in response["members"]]
+        return pb.UnsealResponse(status=_status(response), members=members, cluster_done=response["cluster_done"])
 
     @rpc
     async def Seal(self, message: pb.SealRequest, call: Call) -> pb.SealResponse:

@@ -37,12 +37,12 @@ _LOOKUPS = ("auth/token/lookup-self", "auth/token/lookup")
 _RENEWALS = ("auth/token/renew-self", "auth/token/renew")
 
 
-def with_token(path: str, response: Response, asked: Mapping[str, Any], own: str) -> Response:
+def with_token(path: str, response: Response, request: Mapping[str, Any], own: str) -> Response:
     """Add the token that the caller sent to a lookup or renewal response: `vault login` stores the token from there.
 
     asked: the request's parameters. own: the caller's token.
     """
-    token = asked.get("token") or own
+    token = request.get("token") or own
     if path.endswith(_LOOKUPS) and response.data is not None:
         return msgspec.structs.replace(response, data={"id": token, **response.data})
     if path.endswith(_RENEWALS) and response.auth is not None:

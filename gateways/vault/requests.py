@@ -132,10 +132,10 @@ def parse_request(
 _OIDC_TOKEN_PATH = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/token")
 
 
-def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
+def with_basic(request: VaultRequest, authorization: str) -> VaultRequest:
     """Add the client id and secret from a Basic Authorization header to an OIDC token request (RFC 6749, 2.3.1)."""
-    if not _OIDC_TOKEN_PATH.fullmatch(asked.path):
-        return asked
+    if not _OIDC_TOKEN_PATH.fullmatch(request.path):
+        return request
     try:
         name, colon, secret = base64.b64decode(authorization[6:], validate=True).decode().partition(":")
     except ValueError:
@@ -145,7 +145,7 @@ def with_basic(asked: VaultRequest, authorization: str) -> VaultRequest:
             "the Authorization header must be Basic, followed by the base64 of ID:SECRET", field="authorization"
         )
     credentials = {"client_id": unquote_plus(name), "client_secret": unquote_plus(secret)}
-    return msgspec.structs.replace(asked, data={**asked.data, **credentials})
+    return msgspec.structs.replace(request, data={**request.data, **credentials})
 
 
 _METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"

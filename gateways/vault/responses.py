@@ -66,12 +66,12 @@ def build_response(response: Response, operation: Operation, path: str, request_
     return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
 
 
-def sort_keys(response: Response, asked: VaultRequest) -> Response:
+def sort_keys(response: Response, request: VaultRequest) -> Response:
     """Sort a list by name, as Vault does. Pages and token accessors keep their order, for `after`."""
     keys = None if response.data is None else response.data.get("keys")
-    if asked.operation is not Operation.LIST or not isinstance(keys, list) or _is_paged(asked.data):
+    if request.operation is not Operation.LIST or not isinstance(keys, list) or _is_paged(request.data):
         return response
-    if asked.path.endswith(_ACCESSORS):
+    if request.path.endswith(_ACCESSORS):
         return response
     return msgspec.structs.replace(response, data={**(response.data or {}), "keys": sorted(keys)})
 

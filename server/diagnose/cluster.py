@@ -20,47 +20,47 @@ def check_seals(context: Context) -> Iterator[Finding]:
     if not context.running:
         yield passed("seal.self", "no node runs here")
     else:
-        yield judge_seal("self", context.own_answer)
-        if (own := context.own_answer.node_id) and own != context.config.node_id:
+        yield judge_seal("self", context.own_status)
+        if (own := context.own_status.node_id) and own != context.config.node_id:
             detail = f"the node at {context.config.api.advertise} is {own}, not {context.config.node_id}"
             yield failed("seal.identity", detail, "correct api.advertise")
-    for node_id, answer in context.answers.items():
-        yield judge_seal(node_id, answer)
+    for node_id, response in context.answers.items():
+        yield judge_seal(node_id, response)
 
 
-def judge_seal(node_id: str, answer: NodeStatus) -> Finding:
+def judge_seal(node_id: str, response: NodeStatus) -> Finding:
     """Evaluate a node's seal status. A sealed node votes but serves no requests."""
     check = f"seal.{node_id}"
-    if answer.problem:
-        return warned(check, f"unknown: {answer.problem}", "see the findings on peers and ports")
-    if not answer.initialized:
+    if response.problem:
+        return warned(check, f"unknown: {response.problem}", "see the findings on peers and ports")
+    if not response.initialized:
         return warned(check, "the cluster is not initialized", "holdfast operator init, once, at one node")
-    if answer.sealed:
+    if response.sealed:
         return warned(check, "sealed", "holdfast operator unseal, at that node")
-    if not answer.leader_id:
+    if not response.leader_id:
         return warned(
             check, "unsealed, with no known leader", "check that a majority of the nodes is running and connected"
         )
-    if answer.providers:
-        detail = "unsealed; unhealthy auto-unseal providers: " + "; ".join(answer.providers)
+    if response.providers:
+        detail = "unsealed; unhealthy auto-unseal providers: " + "; ".join(response.providers)
         return warned(check, detail, "repair the providers before the node next needs to be unsealed")
-    return passed(check, f"unsealed; {answer.leader_id} leads")
+    return passed(check, f"unsealed; {response.leader_id} leads")
 
 
 def check_clocks(context: Context) -> Iterator[Finding]:
     """Compare this host's clock with that of every reachable peer."""
-    for node_id, answer in context.answers.items():
-        if not answer.problem:
-            yield judge_clock(node_id, answer)
+    for node_id, response in context.answers.items():
+        if not response.problem:
+            yield judge_clock(node_id, response)
 
 
-def judge_clock(node_id: str, answer: NodeStatus) -> Finding:
+def judge_clock(node_id: str, response: NodeStatus) -> Finding:
     """Evaluate clock skew. It does not affect consensus, but it affects certificates, token TTLs and logs."""
-    ahead = answer.clock_ahead_s
+    ahead = response.clock_ahead_s
     detail = (
-        f"{node_id} is {abs(ahead):.2f} s {'ahead' if ahead > 0 else 'behind'} (within {answer.uncertainty_s:.2f} s)"
+        f"{node_id} is {abs(ahead):.2f} s {'ahead' if ahead > 0 else 'behind'} (within {response.uncertainty_s:.2f} s)"
     )
-    if abs(ahead) - answer.uncertainty_s > CLOCK_S_WARN:
+    if abs(ahead) - response.uncertainty_s > CLOCK_S_WARN:
         return warned(f"clock.{node_id}", detail, "synchronise both hosts' clocks (chrony, systemd-timesyncd)")
     return passed(f"clock.{node_id}", detail)
 
@@ -68,7 +68,7 @@ def judge_clock(node_id: str, answer: NodeStatus) -> Finding:
 def check_replication(context: Context) -> Iterator[Finding]:
     """Check replication. Yields nothing if replication is disabled or the node does not respond."""
     if context.running:
-        for kind, status in context.own_answer.replication.items():
+        for kind, status in context.own_status.replication.items():
             yield from judge_replication(kind, status)
 
 

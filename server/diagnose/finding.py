@@ -96,7 +96,7 @@ class Context:
         return (self.data_dir / identity.FILE).exists()
 
     @cached_property
-    def own_answer(self) -> NodeStatus:
+    def own_status(self) -> NodeStatus:
         """The status that this node reports, if it is running."""
         return self._ask(self.config.api.advertise)
 

@@ -38,8 +38,8 @@ class CaPaths:
     type = "cluster-ca"
     help = "The CA that signs the certificates of nodes that join with a join token."
 
-    def __init__(self, place: JoinEnvironment) -> None:
-        self._place = place
+    def __init__(self, environment: JoinEnvironment) -> None:
+        self._environment = environment
 
     def paths(self) -> Sequence[PathSpec]:
         parameters: Mapping[str, Field] = {
@@ -79,7 +79,7 @@ class CaPaths:
         authority = Authority.load(ca.certificate, ca.private_key, "as it was given")
         if not authority.is_ca:
             raise InvalidArgument("the certificate is not a CA certificate", field="certificate")
-        known = x509.load_pem_x509_certificates(self._place.cluster_ca)
+        known = x509.load_pem_x509_certificates(self._environment.cluster_ca)
         if join_token.fingerprint(authority.certificate) not in [join_token.fingerprint(trusted) for trusted in known]:
             raise FailedPrecondition(
                 "this CA is not among those that the nodes trust (cluster.tls.ca_file): a node with a certificate from "

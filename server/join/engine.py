@@ -51,9 +51,9 @@ REDEEMED: Mapping[str, Field] = {
 """The parameters for redeeming a join token."""
 
 
-def join_mounts(place: JoinEnvironment) -> Sequence[SystemMount]:
+def join_mounts(environment: JoinEnvironment) -> Sequence[SystemMount]:
     """Return the system mounts for joining."""
-    ca, tokens, nodes, join = CaPaths(place), _Tokens(place), _Nodes(place), _Join(place)
+    ca, tokens, nodes, join = CaPaths(environment), _Tokens(environment), _Nodes(environment), _Join(environment)
     return [
         SystemMount("sys/cluster-ca/", ca, PREFIX),
         SystemMount("sys/join-token/", tokens, PREFIX),
@@ -68,8 +68,8 @@ class _Tokens:
     type = "join-token"
     help = "Join tokens for new nodes."
 
-    def __init__(self, place: JoinEnvironment) -> None:
-        self._place = place
+    def __init__(self, environment: JoinEnvironment) -> None:
+        self._environment = environment
 
     def paths(self) -> Sequence[PathSpec]:
         parameters: Mapping[str, Field] = {
@@ -102,7 +102,7 @@ class _Tokens:
         )
 
     async def _create(self, ctx: HandlerContext, view: StorageView) -> Response:
-        authority = self._place.api_ca
+        authority = self._environment.api_ca
         if authority is None:
             raise FailedPrecondition(
                 "the API certificate (api.tls) was not signed directly by a CA in api.tls.ca_file, so a new"
@@ -110,7 +110,7 @@ class _Tokens:
                 " the node manually"
             )
         await stored_authority(view)  # raises if no CA key was imported
-        await self._make_room(ctx, view)
+        await self._purge_old_tokens(ctx, view)
         ttl_s = ctx.data["ttl"] or TTL_S_DEFAULT
         if ttl_s > TTL_S_MAX:
             raise InvalidArgument(f"a join token's TTL is at most {TTL_S_MAX // 86_400} days", field="ttl")
@@ -122,7 +122,7 @@ class _Tokens:
             voter=ctx.data["voter"],
             share_keys=ctx.data["share_keys"],
         )
-        addresses = tuple(m.api_address for m in self._place.members())[: join_token.ADDRESSES_MAX]
+        addresses = tuple(m.api_address for m in self._environment.members())[: join_token.ADDRESSES_MAX]
         secret = ctx.random_bytes(join_token.SECRET_BYTES)
         name = join_token.secret_id(secret)
         view.put(f"{TOKENS}/{name}", encode(record))
@@ -131,7 +131,7 @@ class _Tokens:
             data={"join_token": join_token.encode(token), "addresses": list(addresses), **_token_response(name, record)}
         )
 
-    async def _make_room(self, ctx: HandlerContext, view: StorageView) -> None:
+    async def _purge_old_tokens(self, ctx: HandlerContext, view: StorageView) -> None:
         """Delete tokens past their retention period. Raises Overloaded if too many tokens remain."""
         kept = 0
         for name in await view.list(TOKENS, limit=2 * TOKENS_MAX):
@@ -162,8 +162,8 @@ class _Nodes:
     type = "join-node"
     help = "The nodes that were admitted to the cluster."
 
-    def __init__(self, place: JoinEnvironment) -> None:
-        self._place = place
+    def __init__(self, environment: JoinEnvironment) -> None:
+        self._environment = environment
 
     def paths(self) -> Sequence[PathSpec]:
         trust = OperationSpec(
@@ -210,7 +210,7 @@ class _Nodes:
         """Set `share_keys`. A member may have no record, such as after a restore from another cluster."""
         node_id = ctx.fields["node_id"]
         stored = await view.get(f"{NODES}/{node_id}")
-        if stored is None and all(member.node_id != node_id for member in self._place.members()):
+        if stored is None and all(member.node_id != node_id for member in self._environment.members()):
             raise NotFound("no member has this id, and there is no record of it")
         joined = ctx.now if stored is None else decode(stored, StoredNode).joined
         view.put(f"{NODES}/{node_id}", encode(StoredNode(joined=joined, share_keys=ctx.data["share_keys"])))
@@ -228,8 +228,8 @@ class _Join:
     type = "join"
     help = "Admits a node that has a join token to the cluster."
 
-    def __init__(self, place: JoinEnvironment) -> None:
-        self._place = place
+    def __init__(self, environment: JoinEnvironment) -> None:
+        self._environment = environment
 
     def paths(self) -> Sequence[PathSpec]:
         return (
@@ -267,8 +267,8 @@ class _Join:
         return Response(
             data={
                 "certificate": certificate.public_bytes(Encoding.PEM).decode(),
-                "ca_certificate": self._place.cluster_ca.decode(),
-                "cluster_name": self._place.cluster_name,
+                "ca_certificate": self._environment.cluster_ca.decode(),
+                "cluster_name": self._environment.cluster_name,
                 "voter": record.voter,
             }
         )
@@ -298,7 +298,7 @@ class _Join:
 
     async def _check_free(self, ctx: HandlerContext, view: StorageView, node_id: str, hosts: Sequence[str]) -> None:
         """Reject an id or host that belongs to a member: the certificate would allow impersonating that member."""
-        members = self._place.members()
+        members = self._environment.members()
         if any(member.node_id == node_id for member in members):
             raise FailedPrecondition(f"{node_id} is a member: choose an id that was never used")
         if await view.get(f"{NODES}/{node_id}") is not None:

@@ -25,7 +25,7 @@ def survivor_data(survivor: Survivor) -> dict[str, Any]:
         "applied_index": survivor.applied.index,
         "configuration_index": survivor.configuration_index,
         "members": [{"node_id": m.node_id, "voter": m.voter} for m in survivor.members],
-        "vouched": survivor.vouched,
+        "vouched": survivor.log_complete,
         "recoveries": len(survivor.lineage) // 16,
         "restores_to_carry_out": [sha256 for _, sha256 in survivor.restores],
         "snapshot_files": list(survivor.files),
@@ -41,7 +41,7 @@ def plan_data(plan: Plan) -> dict[str, Any]:
         "new_term": plan.term,
         "voters": plan.voters,
         "committed_index": plan.committed,
-        "kept_to_index": plan.kept_to,
+        "kept_to_index": plan.last_retained_index,
         "restore_given_up_index": plan.given_up_from or None,
         "undecided": None if undecided is None else {"first_index": undecided[0], "last_index": undecided[1]},
         "may_lose_acknowledged": plan.may_lose,
@@ -49,13 +49,13 @@ def plan_data(plan: Plan) -> dict[str, Any]:
         "given_up": [{"node_id": m.node_id, "cluster_address": m.cluster_address} for m in plan.lost],
         "survivors": [
             {
-                **survivor_data(standing.survivor),
-                "role": standing.role,
-                "same_up_to_index": standing.shared_to,
-                "missing_entries": standing.missing,
-                "dropped_entries": standing.dropped,
+                **survivor_data(comparison.survivor),
+                "role": comparison.role,
+                "same_up_to_index": comparison.shared_to,
+                "missing_entries": comparison.missing,
+                "dropped_entries": comparison.dropped,
             }
-            for standing in plan.standings
+            for comparison in plan.comparisons
         ],
     }
 
@@ -74,17 +74,17 @@ def survivor_text(survivor: Survivor) -> str:
         ("Committed", f"at least to index {survivor.committed}"),
         ("Members", ", ".join(m.node_id + ("" if m.voter else " (learner)") for m in survivor.members) or "none"),
     ]
-    if not survivor.vouched:
+    if not survivor.log_complete:
         rows.append(("Note", "a new disk that was not brought up to date; it gives no vote"))
     return _columns(rows)
 
 
 def plan_text(plan: Plan) -> str:
     """Format a plan as a table and a summary."""
-    voters = sum(standing.role == "voter" for standing in plan.standings)
+    voters = sum(comparison.role == "voter" for comparison in plan.comparisons)
     best = plan.best
     headings = ("Node", "Role", "Log Ends At", "Term", "Committed", "Missing", "Dropped", "")
-    rows = [headings, tuple("-" * len(heading) for heading in headings), *map(_row, plan.standings)]
+    rows = [headings, tuple("-" * len(heading) for heading in headings), *map(_row, plan.comparisons)]
     facts: list[tuple[str, object]] = [
         ("Recover from", f"{best.node_id}: its log holds the most"),
         ("Given up", ", ".join(member.node_id for member in plan.lost) or "nobody"),
@@ -93,7 +93,7 @@ def plan_text(plan: Plan) -> str:
     if plan.undecided is not None:
         first, last = plan.undecided
         facts.append(("Kept too", f"index {first} to {last}: nobody here knows whether these were acknowledged"))
-    if any(standing.dropped for standing in plan.standings):
+    if any(comparison.dropped for comparison in plan.comparisons):
         facts.append(("Dropped", "entries that only other survivors have: those were never acknowledged"))
     for sha256, holders in plan.lacking:
         facts.append(
@@ -112,17 +112,17 @@ def plan_text(plan: Plan) -> str:
     )
 
 
-def _row(standing: SurvivorComparison) -> tuple[object, ...]:
-    survivor = standing.survivor
-    note = "" if survivor.vouched else "a new disk, not brought up to date"
+def _row(comparison: SurvivorComparison) -> tuple[object, ...]:
+    survivor = comparison.survivor
+    note = "" if survivor.log_complete else "a new disk, not brought up to date"
     return (
         survivor.node_id,
-        standing.role,
+        comparison.role,
         survivor.last.index,
         survivor.last.term,
         survivor.committed,
-        standing.missing,
-        standing.dropped,
+        comparison.missing,
+        comparison.dropped,
         note,
     )
 
@@ -157,7 +157,9 @@ def question(plan: Plan) -> str:
 def recovered_text(done: Recovered) -> str:
     """Format the operator's next steps after a recovery."""
     best = done.plan.best.node_id
-    others = [standing.survivor.node_id for standing in done.plan.standings if standing.survivor is not done.plan.best]
+    others = [
+        comparison.survivor.node_id for comparison in done.plan.comparisons if comparison.survivor is not done.plan.best
+    ]
     steps: list[str] = [
         f"Start {best} with its configuration as it is, and unseal it. It leads by itself.",
         *(

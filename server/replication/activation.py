@@ -69,7 +69,9 @@ def unpack(text: str) -> ActivationRequest:
         ) from None
 
 
-def activate(token: SecondaryToken, asked: ActivationRequest, *, say: Callable[[str], None]) -> ActivationResponse:
+def activate(
+    token: SecondaryToken, request: ActivationRequest, *, report_problem: Callable[[str], None]
+) -> ActivationResponse:
     """Redeem an activation token at the first address that responds. Blocks.
 
     Raises PermissionDenied if the primary rejects the token, and Unavailable with the failure of each address."""
@@ -77,20 +79,20 @@ def activate(token: SecondaryToken, asked: ActivationRequest, *, say: Callable[[
     problems: list[str] = []
     for address in token.addresses:
         try:
-            return _send_request(address, context, asked)
+            return _send_request(address, context, request)
         except Unavailable as error:
             problems.append(f"{address}: {error.message}")
-            say(problems[-1])
+            report_problem(problems[-1])
     raise Unavailable(f"no node of the primary could be reached ({'; '.join(problems)})")
 
 
-def _send_request(address: str, context: ssl.SSLContext, asked: ActivationRequest) -> ActivationResponse:
+def _send_request(address: str, context: ssl.SSLContext, request: ActivationRequest) -> ActivationResponse:
     try:
         response = http.request(
             "POST",
             f"https://{address}/v1/{PATH}",
             limits=http.Limits(RESPONSE_TIMEOUT_S, RESPONSE_BYTES_MAX),
-            body=json.dumps({"request": pack(asked)}).encode(),
+            body=json.dumps({"request": pack(request)}).encode(),
             headers={"Content-Type": "application/json"},
             tls=context,
             proxy=None,  # the primary is a peer

@@ -14,18 +14,18 @@ from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsens
 
 def connect_core(replication: Replication, proposing: InstrumentedConsensus, core: Core) -> None:
     """Route writes according to the cluster's role. Call it again whenever the role changes."""
-    standings, shared_writes = replication.standings, replication.shared_writes
-    serving_secondary = standings.secondary and not standings.closed
-    proposing.propose_elsewhere = replication.commit_write if standings.filters else None
+    state_tracker, shared_writes = replication.state_tracker, replication.shared_writes
+    serving_secondary = state_tracker.secondary and not state_tracker.closed
+    proposing.propose_remotely = replication.commit_write if state_tracker.filters else None
     if serving_secondary:
-        proposing.propose_elsewhere = shared_writes.propose
-    proposing.find_duplicate = None if standings.current is None else shared_writes.duplicate_of
+        proposing.propose_remotely = shared_writes.propose
+    proposing.find_duplicate = None if state_tracker.current is None else shared_writes.duplicate_of
     core.secondary.primary = shared_writes if serving_secondary else None
 
 
 def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) -> None:
     """Have watches resume from positions that identify the history of the shared data."""
-    watches.position_at = WatchPositions(raft, replication.standings, replication.receiver).at
+    watches.position_at = WatchPositions(raft, replication.state_tracker, replication.receiver).at
 
 
 def forget_after_restores(raft: RaftNode, core: Core) -> None:

@@ -91,22 +91,22 @@ class Enrolment:
         )
         await self._seal.refresh()
         keyring = self._seal.barrier.keyring
-        site, standing = self._replication.site(), self._replication.standings.current
+        site, replication_state = self._replication.site(), self._replication.state_tracker.current
         record = self._raft.state.get(KEYRING_KEY)
-        assert standing is not None
+        assert replication_state is not None
         assert record is not None, "the node is unsealed"
         root_key = self._seal.with_root_key(
             lambda root_key: wrap(
                 keyring.shared_key(root_key),
                 activation_request.key,
-                giver=site.cluster_id,
+                sender=site.cluster_id,
                 receiver=activation_request.site.cluster_id,
             )
         )
         exported = self._seal.with_root_key(lambda key: keyring.export_keys(key, self._runtime.random_bytes))
         stored = split_link(record.value)[1]
         response = ActivationResponse(
-            root_key, stored, standing.epochs, site, secondary.id, standing.upstream, exported
+            root_key, stored, replication_state.epochs, site, secondary.id, replication_state.upstream, exported
         )
         return secondary, activation.pack(response)
 
@@ -140,11 +140,11 @@ class Enrolment:
         )
         request = ActivationRequest(token.secret, pending.request, site, mode, supported_level)
 
-        def say(problem: str) -> None:
+        def report_problem(problem: str) -> None:
             _log.warning("primary_not_reached", message=problem)
 
-        response = await asyncio.to_thread(activation.activate, token, request, say=say)
-        shared_key = pending.open(response.root_key, giver=token.cluster_id)
+        response = await asyncio.to_thread(activation.activate, token, request, report_problem=report_problem)
+        shared_key = pending.open(response.root_key, sender=token.cluster_id)
         keys = await key_adoption_batch(
             self._raft,
             self._seal,
@@ -155,11 +155,11 @@ class Enrolment:
             random_bytes=self._runtime.random_bytes,
         )
         transitions = self._replication.transitions
-        standing = await transitions.follow(
+        replication_state = await transitions.follow(
             response.site, response.epochs, response.secondary_id, keys, mode, response.upstream
         )
         await self._seal.refresh()
-        return standing
+        return replication_state
 
 
 def _decode_public_key(public_key: str) -> bytes:

@@ -43,7 +43,7 @@ class PathFilters:
     async def set(self, name: str, paths: Sequence[str], *, allow: bool = False) -> None:
         """Exclude these mounts and namespaces from a secondary, or with `allow` all others. Raises InvalidArgument for
         a path that is neither, and that the filter does not deny already."""
-        old, revision = self._filter_of(name), self._replication.standings.revision
+        old, revision = self._filter_of(name), self._replication.state_tracker.revision
         layout = await self._layout()
         targets = {target.path: target for target in layout.targets}
         wanted = tuple(dict.fromkeys(path.strip().strip("/") + "/" for path in paths))
@@ -54,11 +54,11 @@ class PathFilters:
         named = tuple(targets[path].prefix for path in wanted if path in targets)
         new = replace_filter(old, Filter(allow=allow, named=named, paths=() if allow else wanted), layout)
         new = await self._for_feature_level(new)
-        if self._replication.standings.revision != revision:
+        if self._replication.state_tracker.revision != revision:
             raise Conflict("the mounts or the replication setup changed at the same time: retry")
         await self._replication.transitions.filter(name, new)
 
-    async def shown(self, name: str) -> dict[str, Any]:
+    async def describe(self, name: str) -> dict[str, Any]:
         """Return the filter of a secondary as the API shows it. Raises NotFound."""
         stored = self._filter_of(name)
         by_prefix = {target.prefix: target.path for target in (await self._layout()).targets}
@@ -68,25 +68,25 @@ class PathFilters:
 
     async def recipients(self, path: str) -> list[str]:
         """Return the secondaries, of either kind, that receive the data of the mount at this path."""
-        standing = self._replication.standings.current
+        replication_state = self._replication.state_tracker.current
         prefix = next((target.prefix for target in (await self._layout()).targets if target.path == path), None)
-        if standing is None or prefix is None:
+        if replication_state is None or prefix is None:
             return []
         return [
             secondary.id
-            for secondary in standing.secondaries
+            for secondary in replication_state.secondaries
             if extent_of(secondary.mode, secondary.filter).has(prefix)
         ]
 
     async def step(self) -> float:
         """Adapt the filters to changes that `amend` did not see, such as a restore, and prune their rules."""
-        standings = self._replication.standings
-        revision, filters = standings.revision, standings.filters
+        state_tracker = self._replication.state_tracker
+        revision, filters = state_tracker.revision, state_tracker.filters
         if filters and self._consensus.leads():
             layout = await self._layout()
             for name, old in filters.items():
                 new = await self._for_feature_level(update_filter(old, layout, prune=self._has_applied(name, layout)))
-                if new != old and standings.revision == revision:
+                if new != old and state_tracker.revision == revision:
                     await self._replication.transitions.filter(name, new)
                     return 0.0  # the other filters may have changed meanwhile
         return EVERY_S
@@ -97,10 +97,10 @@ class PathFilters:
 
         secondary: the id of the secondary that sent the batch. Raises FailedPrecondition if the batch changes a mount
         or namespace that its filter excludes."""
-        standings = self._replication.standings
-        standing, revision, filters = standings.current, standings.revision, standings.filters
+        state_tracker = self._replication.state_tracker
+        replication_state, revision, filters = state_tracker.current, state_tracker.revision, state_tracker.filters
         tables = (await self._load_table_keys()).intersection(batch.written)
-        if standing is None or not tables:
+        if replication_state is None or not tables:
             return batch, filters
         txn = Transaction(self._consensus, self._barrier())
         before = await load_layout(txn)
@@ -122,7 +122,7 @@ class PathFilters:
         updated = {
             name: await self._for_feature_level(update_filter(old, after, empty=empty)) for name, old in filters.items()
         }
-        return _with_replication_state(batch, standing, updated, revision), updated
+        return _with_replication_state(batch, replication_state, updated, revision), updated
 
     def _filter_of(self, name: str) -> Filter:
         stored = self._replication.transitions.filter_of(name)
@@ -131,8 +131,8 @@ class PathFilters:
         return stored
 
     def _has_applied(self, name: str, layout: Layout) -> bool:
-        standing, heard = self._replication.standings.current, self._replication.source.heard.get(name)
-        if standing is None or all(secondary.id != name for secondary in standing.secondaries):
+        replication_state, heard = self._replication.state_tracker.current, self._replication.source.heard.get(name)
+        if replication_state is None or all(secondary.id != name for secondary in replication_state.secondaries):
             return True  # it starts with a copy
         return heard is not None and heard.report.revision >= layout.revision
 
@@ -184,9 +184,9 @@ def _check_unchanged(chosen: Filter, before: Layout, after: Layout) -> None:
 
 
 def _with_replication_state(
-    batch: Batch, standing: ReplicationState, filters: Mapping[str, Filter], revision: int
+    batch: Batch, replication_state: ReplicationState, filters: Mapping[str, Filter], revision: int
 ) -> Batch:
-    updated = standing.with_filters(filters)
-    puts = () if updated == standing else (Put(REPLICATION_STATE_KEY, encode(updated)),)
+    updated = replication_state.with_filters(filters)
+    puts = () if updated == replication_state else (Put(REPLICATION_STATE_KEY, encode(updated)),)
     unchanged = Precondition(REPLICATION_STATE_KEY, revision)
     return replace(batch, puts=(*batch.puts, *puts), preconditions=(*batch.preconditions, unchanged))

@@ -27,17 +27,17 @@ class ReplicationCollector(Collector):
         self._runtime = runtime
 
     def collect(self) -> Iterator[Metric]:
-        standing = self._replication.standings.current
-        if standing is None:
+        replication_state = self._replication.state_tracker.current
+        if replication_state is None:
             return
         yield GaugeMetricFamily(
             "holdfast_replication_epoch",
             "The replication epoch, which each promotion increments.",
-            value=standing.epoch.number,
+            value=replication_state.epoch.number,
         )
-        if standing.role is Role.PRIMARY:
+        if replication_state.role is Role.PRIMARY:
             yield from self._of_primary()
-        if standing.following is not None:
+        if replication_state.following is not None:
             yield from self._of_secondary()
 
     def _of_primary(self) -> Iterator[Metric]:
@@ -56,7 +56,9 @@ class ReplicationCollector(Collector):
             labels=_BY,
         )
         applied = self._raft.status().applied_index
-        for secondary in self._replication.standings.current.secondaries if self._replication.standings.current else ():
+        for secondary in (
+            self._replication.state_tracker.current.secondaries if self._replication.state_tracker.current else ()
+        ):
             heard = self._replication.source.heard.get(secondary.id)
             fresh = heard is not None and self._runtime.monotonic() - heard.at_s < SILENT_S
             connected.add_metric([secondary.id], float(fresh))

@@ -60,7 +60,7 @@ class NodeReplication(Replication):
             raft,
             network,
             authority=certificates(Path(config.cluster.tls.ca_file).read_bytes()),
-            on_change=self._standing_changed,
+            on_change=self._on_state_changed,
             on_failure=metrics.leader_work_failed,
             runtime=runtime,
         )
@@ -93,8 +93,8 @@ class NodeReplication(Replication):
 
         async def step() -> float:
             """Create the missing salts. This continues after a promotion, for the namespaces that arrived last."""
-            standings = self.standings
-            serves = standings.current is not None and not standings.closed and standings.whole
+            state_tracker = self.state_tracker
+            serves = state_tracker.current is not None and not state_tracker.closed and state_tracker.whole
             if serves and consensus.leads():
                 txn = Transaction(consensus, barrier())
                 for scope in await scopes_after(txn, "", NAMESPACES_MAX):
@@ -136,7 +136,7 @@ class NodeReplication(Replication):
 
     def is_secondary(self) -> bool:
         """Return whether another cluster owns the shared data."""
-        return self.standings.secondary
+        return self.state_tracker.secondary
 
     def unless_secondary(self, step: Step, *, shared: bool = True) -> Step:
         """Wrap a job so that a secondary skips it. If `shared` is false, the job uses only cluster-local data and also
@@ -144,20 +144,20 @@ class NodeReplication(Replication):
         """
 
         async def if_ours() -> float:
-            left = self.standings.secondary if shared else self.standings.closed
-            return PAUSE_S if left or not self.standings.whole else await step()
+            left = self.state_tracker.secondary if shared else self.state_tracker.closed
+            return PAUSE_S if left or not self.state_tracker.whole else await step()
 
         return if_ours
 
-    def _standing_changed(self) -> None:
+    def _on_state_changed(self) -> None:
         """Reconfigure the node after a change of the replication state."""
-        standings, proposing = self.standings, self._proposing
-        proposing.check = None if standings.current is None else self.check
-        proposing.check_read = self.check_read if standings.secondary else None
-        self._core.check_retry = None if standings.current is None else self.check_retry
-        if standings.closed:
+        state_tracker, proposing = self.state_tracker, self._proposing
+        proposing.check = None if state_tracker.current is None else self.check
+        proposing.check_read = self.check_read if state_tracker.secondary else None
+        self._core.check_retry = None if state_tracker.current is None else self.check_retry
+        if state_tracker.closed:
             self._core.stop_serving(self.refuse, self.check_whole)
-        elif standings.secondary:
+        elif state_tracker.secondary:
             self._core.stop_serving(self.check_serving, self.check_whole)
         else:
             self._core.stop_serving(None, None)

@@ -51,12 +51,12 @@ class Promoter:
                 " reads such a record: promote another secondary, or add force"
             )
         warnings = self._fencing_warnings()
-        standing = await self._replication.transitions.promote(mode, force=force)
-        if standing.epoch.promotion is not None and standing.epoch.promotion.gaps:
+        replication_state = await self._replication.transitions.promote(mode, force=force)
+        if replication_state.epoch.promotion is not None and replication_state.epoch.promotion.gaps:
             gaps = await find_gaps(self._raft, self._barrier())
             _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
             warnings.append(gaps.warning())
-        return standing, tuple(warnings)
+        return replication_state, tuple(warnings)
 
     async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:
         """Run the readiness check, and return the report and the warnings that a promotion would give."""
@@ -83,7 +83,7 @@ class Promoter:
         return report, tuple(warnings)
 
     def _fencing_warnings(self) -> list[str]:
-        following = self._replication.standings.following
+        following = self._replication.state_tracker.following
         if following is None or not following.stop_writes_after_s:
             return [_TWO_PRIMARIES]
         return [] if self._raft.state.feature_level >= FeatureLevel.V0_3 else [_SETTING_NOT_KEPT]

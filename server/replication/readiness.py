@@ -62,7 +62,7 @@ class Readiness:
     @property
     def copied(self) -> bool:
         """Whether this secondary has a complete copy of its present primary's data."""
-        following, bookmark = self._replication.standings.following, self._replication.receiver.current
+        following, bookmark = self._replication.state_tracker.following, self._replication.receiver.current
         if following is None or bookmark is None:
             return False
         return bookmark.whole and bookmark.epoch == following.epoch.id
@@ -80,7 +80,11 @@ class Readiness:
 
     async def step(self) -> float:
         """Run the check if it is due. A step of a LeaderLoop."""
-        if self._raft.reign() and self.copied and (self.result is None or self._runtime.monotonic() >= self._due_s):
+        if (
+            self._raft.leader_term()
+            and self.copied
+            and (self.result is None or self._runtime.monotonic() >= self._due_s)
+        ):
             await self.check()
         return POLL_S
 
@@ -105,7 +109,7 @@ class Readiness:
         """Return a value that changes whenever a result stops applying."""
         bookmark = self._replication.receiver.current
         copy = None if bookmark is None else (bookmark.epoch, bookmark.whole_at, bookmark.restored_at)
-        return self._raft.reign(), copy
+        return self._raft.leader_term(), copy
 
     async def _decrypt_all(self) -> tuple[int, int]:
         """Return how many records there are, and how many of them no key decrypts."""

@@ -19,11 +19,11 @@ async def revoke_secondary(
 ) -> tuple[str, ...]:
     """Revoke a secondary or its unused token. Returns warnings. Raises as `Secondaries.revoke`."""
     await seal.refresh()
-    standing = replication.standings.current
-    if standing is None or all(secondary.id != name for secondary in standing.secondaries):
+    replication_state = replication.state_tracker.current
+    if replication_state is None or all(secondary.id != name for secondary in replication_state.secondaries):
         await replication.transitions.revoke(name)  # it never received a key
         return ()
-    if standing.following is not None:
+    if replication_state.following is not None:
         obstacle = "only the top primary changes keys: rotate the root key there"
     elif raft.state.feature_level < FeatureLevel.V0_3:
         obstacle = "this cluster is at feature level 1: raise the level, then rotate the root key"

@@ -26,28 +26,28 @@ def status_of(
     replication: Replication, readiness: Readiness, consensus: ConsensusStatus, runtime: Runtime, mode: Mode = Mode.DR
 ) -> dict[str, Any]:
     """Return the leader's view of the status of one replication mode. Fields that Vault also has use Vault's names."""
-    current = replication.standings.current
-    standing = None if current is None else current.part(mode)
-    if standing is None:
+    current = replication.state_tracker.current
+    replication_state = None if current is None else current.part(mode)
+    if replication_state is None:
         return {"mode": "disabled"}
-    standing = msgspec.structs.replace(
-        standing,
-        secondaries=tuple(entry for entry in standing.secondaries if entry.mode is mode),
-        invitations=tuple(entry for entry in standing.invitations if entry.mode is mode),
+    replication_state = msgspec.structs.replace(
+        replication_state,
+        secondaries=tuple(entry for entry in replication_state.secondaries if entry.mode is mode),
+        invitations=tuple(entry for entry in replication_state.invitations if entry.mode is mode),
     )
     site = replication.site()
     status = {
-        "mode": standing.role.value,
+        "mode": replication_state.role.value,
         "cluster_id": site.cluster_id,
-        "epoch": {"number": standing.epoch.number, "id": standing.epoch.id},
-        "stop_writes_after_seconds": standing.stop_writes_after_s,
+        "epoch": {"number": replication_state.epoch.number, "id": replication_state.epoch.id},
+        "stop_writes_after_seconds": replication_state.stop_writes_after_s,
     }
     status["has_unsent"] = unsent.exists(replication.receiver.state)
     if mode is Mode.DR:
         status["merkle_root"] = replication.total.now().hex()
-    if standing.role is Role.PRIMARY:
-        return status | _primary(replication, standing, mode, consensus, runtime)
-    return status | _secondary(replication, standing, runtime) | _readiness(readiness)
+    if replication_state.role is Role.PRIMARY:
+        return status | _primary(replication, replication_state, mode, consensus, runtime)
+    return status | _secondary(replication, replication_state, runtime) | _readiness(readiness)
 
 
 def _readiness(readiness: Readiness) -> dict[str, Any]:
@@ -61,18 +61,22 @@ def _readiness(readiness: Readiness) -> dict[str, Any]:
 
 
 def _primary(
-    replication: Replication, standing: ReplicationState, mode: Mode, consensus: ConsensusStatus, runtime: Runtime
+    replication: Replication,
+    replication_state: ReplicationState,
+    mode: Mode,
+    consensus: ConsensusStatus,
+    runtime: Runtime,
 ) -> dict[str, Any]:
-    secondaries = [_secondary_status(replication, entry, consensus, runtime) for entry in standing.secondaries]
+    secondaries = [_secondary_status(replication, entry, consensus, runtime) for entry in replication_state.secondaries]
     return {
         "state": "running",
         "last_index": consensus.applied_index,
         "last_wal": consensus.applied_index,
         f"last_{mode.value}_wal": consensus.applied_index,
-        "known_secondaries": [entry.id for entry in standing.secondaries],
+        "known_secondaries": [entry.id for entry in replication_state.secondaries],
         "secondaries": secondaries,
-        "invited": [entry.id for entry in standing.invitations if entry.expires_ms > runtime.now_ms()],
-        "superseding": ", ".join(standing.announce_to),
+        "invited": [entry.id for entry in replication_state.invitations if entry.expires_ms > runtime.now_ms()],
+        "superseding": ", ".join(replication_state.announce_to),
         "fenced": _is_fenced(replication),
         "sent_bytes": replication.source.sent_bytes,
     }
@@ -114,13 +118,13 @@ def _addresses(site: Site | None) -> list[str]:
     return [] if site is None else [f"https://{address}" for address in site.nodes.values()]
 
 
-def _secondary(replication: Replication, standing: ReplicationState, runtime: Runtime) -> dict[str, Any]:
+def _secondary(replication: Replication, replication_state: ReplicationState, runtime: Runtime) -> dict[str, Any]:
     receiver = replication.receiver
     bookmark, progress = receiver.current, receiver.progress
     index = 0 if bookmark is None else bookmark.index
-    primary = standing.primary
+    primary = replication_state.primary
     heard = progress.heard_s > float("-inf")
-    if standing.superseded is not None:
+    if replication_state.superseded is not None:
         activity = "putting away what was not sent"
     elif primary is None:
         activity = "waiting for a primary"
@@ -141,7 +145,7 @@ def _secondary(replication: Replication, standing: ReplicationState, runtime: Ru
             }
             for address in addresses
         ],
-        "secondary_id": standing.secondary_id,
+        "secondary_id": replication_state.secondary_id,
         "primary": None
         if primary is None
         else {"cluster_id": primary.cluster_id, "cluster_name": primary.name, "nodes": dict(primary.nodes)},

@@ -51,7 +51,7 @@ class SnapshotSchedule:
     """Saves, verifies and expires scheduled snapshots.
 
     folder: holds temporary files; emptied at startup.
-    check_room: raises NoSpace if disk space is below the reserve.
+    check_disk_space: raises NoSpace if disk space is below the reserve.
     """
 
     def __init__(
@@ -64,7 +64,7 @@ class SnapshotSchedule:
         consensus: Consensus,
         seal: SealManager,
         metrics: Metrics,
-        check_room: Callable[[], None],
+        check_disk_space: Callable[[], None],
         runtime: Runtime,
     ) -> None:
         self.settings = settings
@@ -74,7 +74,7 @@ class SnapshotSchedule:
         self._consensus = consensus
         self._seal = seal
         self._metrics = metrics
-        self._check_room = check_room
+        self._check_disk_space = check_disk_space
         self._runtime = runtime
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
         self._leads = False
@@ -107,7 +107,7 @@ class SnapshotSchedule:
 
     async def step(self) -> float:
         """Save a snapshot if one is due. This is a LeaderLoop step."""
-        led, self._leads = self._leads, bool(self._consensus.reign()) and not self._seal.sealed
+        led, self._leads = self._leads, bool(self._consensus.leader_term()) and not self._seal.sealed
         if not self._leads:
             return LOOK_S
         if not led:
@@ -117,7 +117,7 @@ class SnapshotSchedule:
             return LOOK_S
         try:
             if await self._due():
-                self._check_room()
+                self._check_disk_space()
                 await self._save_one()
                 self._backoff_s = 0.0
         except Fatal:
@@ -185,7 +185,7 @@ class SnapshotSchedule:
         try:
             async with aclosing(self._maker.make()) as parts:
                 async for part in parts:
-                    self._check_room()
+                    self._check_disk_space()
                     metadata = part.metadata
                     digest.update(part.data)
                     await self._work(lambda data=part.data: file.write(data))  # type: ignore[misc]
@@ -207,7 +207,7 @@ class SnapshotSchedule:
             slices = iter(fill(store, reader.records()))
             pacer = Pacer(BYTES_PER_S, self._runtime.monotonic)
             while (size := await self._work(lambda: next(slices, None))) is not None:
-                self._check_room()
+                self._check_disk_space()
                 await pacer.took(size)
         finally:
             await self._work(file.close)

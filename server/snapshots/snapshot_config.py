@@ -61,7 +61,7 @@ class SnapshotSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
         return parts.netloc, parts.path.strip("/")
 
 
-def placed(settings: SnapshotSettings | None, folder: Path) -> SnapshotSettings | None:
+def resolve_paths(settings: SnapshotSettings | None, folder: Path) -> SnapshotSettings | None:
     """Return the settings with relative paths resolved against `folder`."""
     if settings is None or not settings.target:
         return settings

@@ -46,7 +46,7 @@ class Attempts:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._failed: deque[tuple[float, str]] = deque()
-        self._under_way = 0
+        self._in_flight = 0
 
     def begin(self, host: str) -> None:
         """Start an attempt. Raises Overloaded if too many failed recently or are in progress."""
@@ -56,13 +56,13 @@ class Attempts:
         own = sum(name == host for _, name in self._failed)
         if own >= FAILURES_PER_ADDRESS or len(self._failed) >= FAILURES_TOGETHER:
             raise Overloaded("too many recent attempts to join have failed: retry in a minute", retry_after_ms=60_000)
-        if self._under_way >= UNDER_WAY_MAX:
+        if self._in_flight >= UNDER_WAY_MAX:
             raise Overloaded("other nodes are joining at the moment: retry")
-        self._under_way += 1
+        self._in_flight += 1
 
     def end(self, host: str, *, failed: bool) -> None:
         """Finish an attempt that `begin` started."""
-        self._under_way -= 1
+        self._in_flight -= 1
         if failed:
             self._failed.append((self._clock(), host))
 

@@ -80,7 +80,7 @@ def policy_answer(policy: KeyPolicy) -> dict[str, Any]:
     return {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
 
 
-def pass_answer(at: ReencryptionPass) -> dict[str, Any]:
+def reencryption_response(at: ReencryptionPass) -> dict[str, Any]:
     return {
         "target_term": at.target,
         "finished": bool(at.finished_ms),

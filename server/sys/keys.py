@@ -39,8 +39,8 @@ from holdfast.proto.errors import Conflict, InvalidArgument
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.key_answers import (
     moment,
-    pass_answer,
     policy_answer,
+    reencryption_response,
     rekey_answer,
     verified_answer,
 )
@@ -121,12 +121,12 @@ class KeyPaths:
             update: act(self._rekey_verify, "Submit a new key share for verification.", GIVEN, guard=shares),
             delete: act(self._verification_restart, "Restart the verification.", allowed_as=_REKEY_POLICY),
         }
-        give = act(self._rekey_update, "Submit a current key share.", GIVEN, guard=shares, must_arrive=_may_be_in_force)
+        give = act(self._rekey_update, "Submit a current key share.", GIVEN, guard=shares, must_arrive=_may_be_active)
         recover = act(
             self._rekey_recover,
             "Rekey with an auto-unseal provider instead of the key shares.",
             _RECOVER,
-            must_arrive=_may_be_in_force,
+            must_arrive=_may_be_active,
         )
 
         root = TokenCeremony(self._root, lambda: self._event("root_token_generated"))
@@ -218,15 +218,15 @@ class KeyPaths:
         return rekey_answer(await self._rekey.status())
 
     async def _rekey_update(self, ctx: ActionContext) -> Response:
-        step = await self._rekey.give(ctx.data["nonce"], ctx.data["key"], answer_by=_answer_by(ctx))
-        return self._made(step) if isinstance(step, NewShares) else rekey_answer(step)
+        step = await self._rekey.submit_share(ctx.data["nonce"], ctx.data["key"], deadline=_response_deadline(ctx))
+        return self._new_shares_response(step) if isinstance(step, NewShares) else rekey_answer(step)
 
     async def _rekey_recover(self, ctx: ActionContext) -> Response:
         root_key = await self._recover(ctx.data["provider"])
-        shares = await self._rekey.recover(ctx.data["nonce"], root_key, answer_by=_answer_by(ctx))
-        return self._made(shares, provider=ctx.data["provider"])
+        shares = await self._rekey.recover(ctx.data["nonce"], root_key, deadline=_response_deadline(ctx))
+        return self._new_shares_response(shares, provider=ctx.data["provider"])
 
-    def _made(self, made: NewShares, **facts: str) -> Response:
+    def _new_shares_response(self, made: NewShares, **facts: str) -> Response:
         self._event("rekey_shares_made", set_id=made.set_id, in_force=made.in_force, **facts)
         return Response(
             data={
@@ -284,7 +284,7 @@ class KeyPaths:
                 "terms": term.terms,
                 "oldest_term": term.oldest,
                 "policy": {"interval_seconds": policy.interval_s, **policy_answer(policy)},
-                "reencryption": None if progress is None else pass_answer(progress),
+                "reencryption": None if progress is None else reencryption_response(progress),
             }
         )
 
@@ -334,10 +334,10 @@ class KeyPaths:
         self._root.forget()
 
 
-def _may_be_in_force(response: Response) -> bool:
+def _may_be_active(response: Response) -> bool:
     """Return whether a response holds shares that may be active. Withholding them could lock everyone out."""
     return response.data is not None and response.data.get("in_force", "pending") != "pending"
 
 
-def _answer_by(ctx: ActionContext) -> float:
+def _response_deadline(ctx: ActionContext) -> float:
     return asyncio.get_running_loop().time() + ctx.timeout_s * ANSWER_SHARE

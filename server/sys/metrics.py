@@ -38,16 +38,16 @@ _OURS = "holdfast"
 
 
 class ObservingPaths:
-    """Serves the per-node observability paths. under_way: returns the in-flight requests and their ages in seconds."""
+    """Serves the per-node observability paths. in_flight: returns the in-flight requests and their ages in seconds."""
 
     def __init__(
         self,
         config: NodeConfig,
         metrics: Metrics,
         runtime: Runtime,
-        under_way: Callable[[], Sequence[tuple[Entry, Call, float]]],
+        in_flight: Callable[[], Sequence[tuple[Entry, Call, float]]],
     ) -> None:
-        self._under_way = under_way
+        self._in_flight = in_flight
         self._config = config
         self._metrics = metrics
         self._runtime = runtime
@@ -109,7 +109,7 @@ class ObservingPaths:
                     "client_remote_address": call.remote_address,
                     "request_method": entry.name,
                 }
-                for entry, call, age_s in self._under_way()
+                for entry, call, age_s in self._in_flight()
             }
         )
 

@@ -55,14 +55,14 @@ class SealProviderPaths:
         consensus: Consensus,
         calls: PeerCalls,
         wraps: ProviderWraps,
-        keeper: ProviderManager,
+        manager: ProviderManager,
         runtime: Runtime,
     ) -> None:
         self._node_id = node_id
         self._consensus = consensus
         self._calls = calls
         self._wraps = wraps
-        self._keeper = keeper
+        self._manager = manager
         serve_member(calls, HEALTH_CALL, self._answer_health, runtime.on_fatal)
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -112,11 +112,11 @@ class SealProviderPaths:
         )
 
     async def _test(self, ctx: ActionContext) -> Response:
-        status = await self._keeper.test(_name(ctx))
+        status = await self._manager.test(_name(ctx))
         return Response(data={"node_id": self._node_id, "provider": provider_health(status, message=True)})
 
     async def _ask_health(self, node_id: str) -> dict[str, Any]:
-        statuses, error = tuple(self._keeper.statuses), ""
+        statuses, error = tuple(self._manager.statuses), ""
         if node_id != self._node_id:
             try:
                 reply = await call_member(self._calls, node_id, HEALTH_CALL, b"", timeout_s=MEMBER_TIMEOUT_S)
@@ -129,7 +129,7 @@ class SealProviderPaths:
         return {"node_id": node_id, "providers": providers, "error": error}
 
     async def _answer_health(self, caller: str, payload: bytes) -> bytes:
-        return msgspec.msgpack.encode(tuple(self._keeper.statuses))
+        return msgspec.msgpack.encode(tuple(self._manager.statuses))
 
 
 def _name(ctx: ActionContext) -> str:

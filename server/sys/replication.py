@@ -324,7 +324,7 @@ class ReplicationPaths:
         return self._changed("demoted", await self._replication.transitions.demote(_mode(ctx)), _mode(ctx))
 
     async def _disable(self, ctx: ActionContext) -> Response:
-        mode, following = _mode(ctx), self._replication.standings.following
+        mode, following = _mode(ctx), self._replication.state_tracker.following
         if following is not None and following.mode is mode:
             raise FailedPrecondition(f"this cluster is a secondary: use {mode.value}/secondary/disable")
         await self._replication.transitions.disable(mode)
@@ -353,13 +353,13 @@ class ReplicationPaths:
         return Response(data={"token": token, "id": ctx.data["id"], "expires": expires})
 
     async def _filter(self, ctx: ActionContext) -> Response:
-        return Response(data=await self._filters.shown(ctx.fields["id"]))
+        return Response(data=await self._filters.describe(ctx.fields["id"]))
 
     async def _set_filter(self, ctx: ActionContext) -> Response:
         if ctx.data["mode"] not in ("allow", "deny"):
             raise InvalidArgument("mode must be allow or deny", field="mode")
         await self._filters.set(ctx.fields["id"], ctx.data["paths"], allow=ctx.data["mode"] == "allow")
-        return Response(data=await self._filters.shown(ctx.fields["id"]))
+        return Response(data=await self._filters.describe(ctx.fields["id"]))
 
     async def _no_filter(self, ctx: ActionContext) -> Response:
         await self._filters.set(ctx.fields["id"], ())
@@ -376,12 +376,12 @@ class ReplicationPaths:
         self._attempts.begin(host)
         failed = True
         try:
-            secondary, answer = await self._enrolment.admit(ctx.data["request"])
+            secondary, response = await self._enrolment.admit(ctx.data["request"])
             failed = False
         finally:
             self._attempts.end(host, failed=failed)
         self._event("secondary_activated", secondary=secondary.id, cluster_id=secondary.site.cluster_id)
-        return Response(data={"answer": answer})
+        return Response(data={"answer": response})
 
     # Secondary
 
@@ -392,7 +392,7 @@ class ReplicationPaths:
             raise FailedPrecondition(
                 "this cluster issued the secondary token: use the token on the cluster that will be the secondary"
             )
-        if self._replication.standings.current is not None:
+        if self._replication.state_tracker.current is not None:
             raise FailedPrecondition(
                 "replication is already enabled on this cluster: disable it first, or use update-primary"
             )
@@ -411,8 +411,8 @@ class ReplicationPaths:
         return False
 
     async def _take(self, ctx: ActionContext, token: SecondaryToken, mode: Mode) -> Response:
-        standing = await self._enrolment.follow(token, mode, ctx.data["primary_api_addr"])
-        return self._changed("following", standing, mode)
+        replication_state = await self._enrolment.follow(token, mode, ctx.data["primary_api_addr"])
+        return self._changed("following", replication_state, mode)
 
     async def _public_key(self, ctx: ActionContext) -> Response:
         return Response(data={"secondary_public_key": await self._enrolment.public_key()})
@@ -421,9 +421,9 @@ class ReplicationPaths:
         """Check the operation token, on the paths that take one, and return the kind of secondary to operate on.
 
         A performance secondary cannot check its tokens during a copy, so it accepts an operation token then."""
-        mode, standings = _mode(ctx), self._replication.standings
-        actual = mode if standings.following is None else standings.following.mode
-        if actual is not mode and (mode is not Mode.DR or standings.whole):
+        mode, state_tracker = _mode(ctx), self._replication.state_tracker
+        actual = mode if state_tracker.following is None else state_tracker.following.mode
+        if actual is not mode and (mode is not Mode.DR or state_tracker.whole):
             raise FailedPrecondition(
                 f"this cluster is a {actual.value} secondary: use the paths under sys/replication/{actual.value}/"
             )
@@ -435,8 +435,8 @@ class ReplicationPaths:
         if ctx.data["dry_run"]:
             return await self._dry_run(ctx)
         mode = await self._check_operation(ctx)
-        standing, warnings = await self._promoter.promote(mode, force=ctx.data["force"])
-        return msgspec.structs.replace(self._changed("promoted", standing, mode), warnings=warnings)
+        replication_state, warnings = await self._promoter.promote(mode, force=ctx.data["force"])
+        return msgspec.structs.replace(self._changed("promoted", replication_state, mode), warnings=warnings)
 
     async def _dry_run(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)
@@ -450,7 +450,7 @@ class ReplicationPaths:
 
     async def _update(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)
-        if not self._replication.standings.secondary:
+        if not self._replication.state_tracker.secondary:
             raise FailedPrecondition("this cluster is not a secondary: use secondary/enable")
         if ctx.data["token"] is None:
             raise InvalidArgument(
@@ -462,7 +462,7 @@ class ReplicationPaths:
 
     async def _leave(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)
-        if not self._replication.standings.secondary:
+        if not self._replication.state_tracker.secondary:
             raise FailedPrecondition("this cluster is not a secondary")
         await self._replication.transitions.disable(mode)
         self._event("replication_disabled")
@@ -471,8 +471,8 @@ class ReplicationPaths:
     def _status_of(self, mode: Mode) -> dict[str, Any]:
         return status_of(self._replication, self._readiness, self._raft.status(), self._runtime, mode)
 
-    def _changed(self, event: str, standing: ReplicationState, mode: Mode = Mode.DR) -> Response:
-        self._event(f"replication_{event}", epoch=standing.epoch.number)
+    def _changed(self, event: str, replication_state: ReplicationState, mode: Mode = Mode.DR) -> Response:
+        self._event(f"replication_{event}", epoch=replication_state.epoch.number)
         return Response(data=self._status_of(mode))
 
 

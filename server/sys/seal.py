@@ -172,7 +172,7 @@ class SealPaths:
         return Response(data={"keys": texts, "keys_base64": texts, "root_token": root_token})
 
     async def _status(self, ctx: ActionContext) -> Response:
-        return Response(data=self._shown())
+        return Response(data=self._status_fields())
 
     async def _unseal(self, ctx: ActionContext) -> Response:
         share, members = ctx.data["key"], None
@@ -187,7 +187,7 @@ class SealPaths:
                 {"node_id": peer.node_id, "unsealed": peer.unsealed, "already": peer.already, "reason": peer.reason}
                 for peer in await self._unseal_members()
             ]
-        return Response(data={**self._shown(), "members": members or [], "cluster_done": members is not None})
+        return Response(data={**self._status_fields(), "members": members or [], "cluster_done": members is not None})
 
     async def _do_seal(self, ctx: ActionContext) -> Response:
         self._seal.seal(OPERATOR_SEALED)
@@ -213,7 +213,7 @@ class SealPaths:
             }
         )
 
-    def _shown(self) -> dict[str, Any]:
+    def _status_fields(self) -> dict[str, Any]:
         status, part = self._seal.status(), self._part()
         providers = self._seal_providers()
         working = (Health.HEALTHY, Health.UNCHECKED)

@@ -54,7 +54,7 @@ class TokenCeremony:
             Operation.UPDATE: act(self._begin, "Start generating a token.", _BEGIN, guard=shares),
             Operation.DELETE: act(self._cancel, "Cancel the token generation.", guard=shares),
         }
-        give = act(self._give, "Submit a key share.", GIVEN, guard=shares)
+        give = act(self._submit_share, "Submit a key share.", GIVEN, guard=shares)
         return [
             PathSpec(f"{under}attempt", attempt, about),
             PathSpec(f"{under}update", {Operation.UPDATE: give}, "Authorizes the token generation with key shares."),
@@ -70,8 +70,8 @@ class TokenCeremony:
     async def _cancel(self, ctx: ActionContext) -> Response:
         return root_answer(await self._ceremony.cancel())
 
-    async def _give(self, ctx: ActionContext) -> Response:
-        status = await self._ceremony.give(ctx.data["nonce"], ctx.data["key"])
+    async def _submit_share(self, ctx: ActionContext) -> Response:
+        status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])
         if status.complete:
             self._generated()
         return root_answer(status)

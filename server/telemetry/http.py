@@ -143,10 +143,10 @@ class MetricsServer:
         return _HttpResponse(status, msgspec.json.encode(report) + b"\n", _JSON)
 
 
-def _encode(answer: _HttpResponse) -> bytes:
-    reason = HTTPStatus(answer.status).phrase if answer.status in HTTPStatus._value2member_map_ else "Status"
+def _encode(response: _HttpResponse) -> bytes:
+    reason = HTTPStatus(response.status).phrase if response.status in HTTPStatus._value2member_map_ else "Status"
     head = (
-        f"HTTP/1.1 {int(answer.status)} {reason}\r\nContent-Type: {answer.content_type}\r\n"
-        f"Content-Length: {len(answer.body)}\r\nCache-Control: no-store\r\nConnection: close\r\n\r\n"
+        f"HTTP/1.1 {int(response.status)} {reason}\r\nContent-Type: {response.content_type}\r\n"
+        f"Content-Length: {len(response.body)}\r\nCache-Control: no-store\r\nConnection: close\r\n\r\n"
     )
-    return head.encode("latin-1") + answer.body
+    return head.encode("latin-1") + response.body

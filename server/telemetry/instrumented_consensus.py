@@ -30,7 +30,7 @@ class InstrumentedConsensus(Consensus):
         """Called with each batch that this node proposes. Raises to reject the proposal."""
         self.check_read: Callable[[bytes], None] | None = None
         """Called with each key or prefix that is read; raises if it cannot be served."""
-        self.propose_elsewhere: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
+        self.propose_remotely: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """If set, replaces the consensus module's `propose`, for writes that involve another cluster."""
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
         """Replaces `duplicate_of` while this cluster replicates."""
@@ -41,7 +41,7 @@ class InstrumentedConsensus(Consensus):
         started = self._runtime.monotonic()
         label = "ERROR"
         try:
-            propose = self.propose_elsewhere or self._inner.propose
+            propose = self.propose_remotely or self._inner.propose
             outcome = await propose(batch, timeout_s=timeout_s, settled_at=settled_at)
             label = type(outcome).__name__.upper()
             return outcome
@@ -52,7 +52,7 @@ class InstrumentedConsensus(Consensus):
             self._metrics.proposal_done(label, self._runtime.monotonic() - started)
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        return None if self.propose_elsewhere is not None else self._inner.settled(keys)
+        return None if self.propose_remotely is not None else self._inner.settled(keys)
 
     def current(self) -> bool:
         return self._inner.current()
@@ -66,8 +66,8 @@ class InstrumentedConsensus(Consensus):
     def leads(self) -> bool:
         return self._inner.leads()
 
-    def reign(self) -> int:
-        return self._inner.reign()
+    def leader_term(self) -> int:
+        return self._inner.leader_term()
 
     def contact(self) -> tuple[float, bool]:
         return self._inner.contact()
@@ -115,11 +115,11 @@ class InstrumentedConsensus(Consensus):
     def set_eligible(self, *, eligible: bool) -> None:
         self._inner.set_eligible(eligible=eligible)
 
-    def set_low_on_room(self, *, low: bool) -> None:
-        self._inner.set_low_on_room(low=low)
+    def set_low_on_disk(self, *, low: bool) -> None:
+        self._inner.set_low_on_disk(low=low)
 
-    def low_on_room(self) -> frozenset[str]:
-        return self._inner.low_on_room()
+    def low_on_disk(self) -> frozenset[str]:
+        return self._inner.low_on_disk()
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:
         return await self._inner.transfer_leadership(target, timeout_s=timeout_s)

@@ -39,7 +39,7 @@ class Listener:
             pass
         return event
 
-    def stands(self) -> None:
+    def is_valid(self) -> None:
         self.until(lambda event: event.kind is KvEventKind.HEARTBEAT)
 
     def ends(self) -> Exception | None:
@@ -52,7 +52,7 @@ class Listener:
 def listening(client: Client, *paths: str, **more) -> Iterator[Listener]:
     with client.kv.watch(paths, heartbeat_s=1, **more) as watch:
         listener = Listener(watch)
-        listener.stands()
+        listener.is_valid()
         yield listener
     assert listener.ends() is None
 
@@ -108,7 +108,7 @@ def test_a_sealed_node_ends_its_watches_and_another_one_serves_them(running: Run
     alone = running.client(first.api_address)
     with alone.kv.watch(["sealed"]) as watch:
         listener = Listener(watch)
-        listener.stands()
+        listener.is_valid()
         with listening(running.client(first.api_address, second.api_address), "sealed") as other:
             running.client(first.api_address).sys.seal()
             assert isinstance(listener.ends(), errors.Sealed)
@@ -132,7 +132,7 @@ def test_a_revoked_token_gets_nothing_more(running: Running) -> None:
             next(iter(client.kv.watch(folders=[""])))
     with client.kv.watch(["mine"]) as watch:
         listener = Listener(watch)
-        listener.stands()
+        listener.is_valid()
         root.logical.write("auth/token/revoke", {"token": client.token})
         assert isinstance(listener.ends(), errors.Unauthenticated)
 
@@ -146,7 +146,7 @@ def test_a_cache_sees_a_change_without_asking(running: Running, node: int) -> No
         assert cache.get(path).data == {"n": 0}
 
         def sees_a_change() -> None:
-            eventually(lambda: cache._watcher and any(lane.stands for lane in cache._watcher._open), "it is watched")
+            eventually(lambda: cache._watcher and any(lane.is_valid for lane in cache._watcher._open), "it is watched")
             number, asked = next(numbers), cache.counts.asked
             writer.kv.put(path, {"n": number})
             eventually(lambda: cache.get(path).data == {"n": number}, "the change is seen")
@@ -166,7 +166,7 @@ def test_the_asyncio_client_watches_and_caches_as_well(running: Running) -> None
                 assert (await anext(events)).kind is KvEventKind.STANDING
                 assert (await cache.get("awaited")).data == {"n": 1}
                 for number in itertools.count(2):
-                    while not (cache._watcher and any(lane.stands for lane in cache._watcher._open)):  # noqa: ASYNC110
+                    while not (cache._watcher and any(lane.is_valid for lane in cache._watcher._open)):  # noqa: ASYNC110
                         await asyncio.sleep(0.01)
                     asked = cache.counts.asked
                     version = (await client.kv.put("awaited", {"n": number})).version

@@ -44,8 +44,8 @@ MUTANTS = (
         "factors_one_enforcement_is_enough",
         "a weaker method satisfies a stricter enforcement",
         "core/identity/mfa/logins.py",
-        "    for name, methods in ways.items():\n        if any(",
-        "    for name, methods in list(ways.items())[:1]:\n        if any(",
+        "    for name, methods in methods_by_enforcement.items():\n        if any(",
+        "    for name, methods in list(methods_by_enforcement.items())[:1]:\n        if any(",
         _factor("all_enforcements_have_to_be_met_and_one_code_does_for_those_of_one_method"),
     ),
     Mutant(

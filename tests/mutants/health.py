@@ -106,7 +106,7 @@ MUTANTS = (
         "the_condemned_come_back",
         "a node whose records are wrong votes and serves again as soon as it is restarted",
         raft("raft"),
-        "            self._journal.condemn()\n",
+        "            self._journal.mark_corrupt()\n",
         "            pass\n",
         (
             unit("divergence", "a_node_whose_records_are_wrong_does_not_start_with_them_again"),

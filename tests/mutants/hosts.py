@@ -19,7 +19,7 @@ MUTANTS = (
         "the disks of all nodes fill together, and all nodes end at once",
         "server/disk.py",
         "        if self.low:\n",
-        "        if self.low and self.room_bytes > 0:\n",
+        "        if self.low and self.available_bytes > 0:\n",
         (_DISK + "a_leader_without_room_hands_leadership_to_a_node_that_has_some",),
     ),
     Mutant(

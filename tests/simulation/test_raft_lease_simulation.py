@@ -108,7 +108,7 @@ class Life:
         leads = leader.machine.leadership
         if leads is not None and deaf in leads.successors():
             self.world.guard(leader, lambda: leader.machine.transfer(deaf))
-            self.world.run(0.1, until=lambda: leads.successor_was_asked)
+            self.world.run(0.1, until=lambda: leads.successor_notified)
         self.world.blocked |= {(deaf, leader.node_id), (other, leader.node_id)}
 
     def _cut_off(self, leader: Process, deaf: str, other: str) -> None:

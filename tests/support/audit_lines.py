@@ -28,7 +28,7 @@ def entry_of(line: bytes) -> AuditEntry:
         remote_address=request["remote_address"],
         forwarded_by=request["forwarded_from"],
         certificate=request.get("client_certificate_serial_number", ""),
-        asker=audit_caller(
+        caller=audit_caller(
             token=auth["client_token"],
             accessor=auth["accessor"],
             display_name=auth["display_name"],

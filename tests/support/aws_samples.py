@@ -32,10 +32,10 @@ class FakeAws(AwsClient):
     def remove_user(self, root: RootConfig, name: str, until: Deadline) -> None:
         self.users.pop(name, None)
 
-    def token(self, root: RootConfig, role: Role, asked: StsRequest, until: Deadline) -> Mapping[str, Any]:
-        key = _key(asked.session)
+    def token(self, root: RootConfig, role: Role, request: StsRequest, until: Deadline) -> Mapping[str, Any]:
+        key = _key(request.session)
         keys = {"AccessKeyId": key.key_id, "SecretAccessKey": key.secret, "SessionToken": "token"}
-        return {"Credentials": keys, "AssumedRoleUser": {"Arn": asked.role_arn}}
+        return {"Credentials": keys, "AssumedRoleUser": {"Arn": request.role_arn}}
 
     def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         if name and name not in self.users:

@@ -34,11 +34,11 @@ class ConnectedCluster(ServedCluster):
         )
         connect_watches(self.replication, cluster.raft, self.watches)
         forget_after_restores(cluster.raft, self.core)
-        self.replication._on_change = self._standing_changed
-        self._standing_changed()
+        self.replication._on_change = self._on_state_changed
+        self._on_state_changed()
         self.watches.start()
 
-    def _standing_changed(self) -> None:
+    def _on_state_changed(self) -> None:
         connect_core(self.replication, self.consensus, self.core)
         self.watches.disturbed()
 

@@ -68,7 +68,7 @@ class CoreNode:
         methods: Sequence[Engine] = (),
         network: NetworkGuard | None = None,
         longest_ttl_s: int = LONGEST_TTL_S,
-        check_room: Callable[[], None] = lambda: None,
+        check_disk_space: Callable[[], None] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
@@ -103,7 +103,7 @@ class CoreNode:
             lease_quotas=self.lease_quotas,
             network=network,
             longest_ttl_s=longest_ttl_s,
-            check_room=check_room,
+            check_disk_space=check_disk_space,
             check_side_effects=check_side_effects,
             waited_s=lambda: self.waited_s,
         )

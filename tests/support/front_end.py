@@ -176,12 +176,12 @@ class FrontEndNode:
             ).mounts(),
             *SealProviderPaths(
                 consensus.node_id, consensus=consensus, calls=self.port, wraps=self.sealing.wraps,
-                keeper=self.sealing.providers, runtime=runtime,
+                manager=self.sealing.providers, runtime=runtime,
             ).mounts(),
             *RaftPaths(consensus, nobody, admitted=self.admit, runtime=runtime).mounts(),
             *LeadershipPaths(consensus, folder=Path(), runtime=runtime).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
-            *ObservingPaths(nobody, self.metrics, runtime, lambda: self.interceptor.under_way()).mounts(),
+            *ObservingPaths(nobody, self.metrics, runtime, lambda: self.interceptor.calls_in_progress()).mounts(),
         ]  # fmt: skip
 
     async def admit(self, node_id: str) -> None:

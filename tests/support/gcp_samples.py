@@ -32,27 +32,29 @@ class FakeGoogle(GoogleClient):
         return {"access_token": f"of {credentials.client_email}", "expires_in": 3600}
 
     def impersonated(
-        self, asker: ApiContext, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
+        self, api_context: ApiContext, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
     ) -> Mapping[str, Any]:
         return {"accessToken": f"of {email}"}
 
-    def make_account(self, asker: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
+    def make_account(self, api_context: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
         self.accounts[f"{account_id}@{project}.iam.gserviceaccount.com"] = set()
 
-    def remove_account(self, asker: ApiContext, email: str, until: Deadline) -> None:
+    def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> None:
         self.accounts.pop(email, None)
 
-    def bind(self, asker: ApiContext, email: str, roles: Bindings, until: Deadline, *, given: bool = True) -> None:
+    def bind(
+        self, api_context: ApiContext, email: str, roles: Bindings, until: Deadline, *, given: bool = True
+    ) -> None:
         """Anybody may do anything."""
 
-    def add_key(self, asker: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
+    def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         if email not in self.accounts:
             raise NothingDone(FailedPrecondition("there is no such account"))
         public = certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
         self.accounts[email].add(fingerprint(public))
         return fingerprint(public)[:40]
 
-    def remove_key(self, asker: ApiContext, email: str, public: str, until: Deadline) -> None:
+    def remove_key(self, api_context: ApiContext, email: str, public: str, until: Deadline) -> None:
         self.accounts.get(email, set()).discard(public)
 
 

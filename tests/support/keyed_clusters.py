@@ -14,7 +14,7 @@ from support.two_clusters import ReplicatingCluster, World, until
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.heirs import check_heirs_are_current
+from holdfast.cluster.replication.heirs import check_dr_secondaries_current
 from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import rotation
@@ -116,7 +116,7 @@ class KeyedCluster(ReplicatingCluster):
             mode=mode,
             random_bytes=self.runtime("a").random_bytes,
         )
-        standing = giving.standings.current
+        standing = giving.state_tracker.current
         assert standing is not None
         await taking.transitions.follow(giving.site(), standing.epochs, admitted.id, keys, mode, standing.upstream)
         await self.seal.refresh()
@@ -124,7 +124,7 @@ class KeyedCluster(ReplicatingCluster):
 
     async def catch_up(self, primary: KeyedCluster) -> None:
         """Wait until this cluster has a complete state with everything that the primary has now."""
-        revision, standing = primary.raft.state.last_revision, primary.parts["a"].standings.current
+        revision, standing = primary.raft.state.last_revision, primary.parts["a"].state_tracker.current
         assert standing is not None
 
         def caught_up() -> bool:
@@ -194,12 +194,12 @@ class KeyedCluster(ReplicatingCluster):
             self.seal,
             renew_wraps=no_wraps,
             unseal_members=no_members,
-            check_secondaries=lambda: check_heirs_are_current(self.parts["a"], runtime.monotonic()),
+            check_secondaries=lambda: check_dr_secondaries_current(self.parts["a"], runtime.monotonic()),
             runtime=runtime,
         )
         rekey = Rekey(self.raft, self.seal, runtime=runtime, root_rotation=root)
         began = await rekey.init(shares=1, threshold=1, verify=False, recipients=None, rotate_root_key=True)
-        made = await rekey.give(began.nonce, self.shares[0])
+        made = await rekey.submit_share(began.nonce, self.shares[0])
         assert isinstance(made, NewShares)
         assert (await rekey.verify(made.verification_nonce, made.texts[0])).complete
         self.shares = made.texts
@@ -208,7 +208,7 @@ class KeyedCluster(ReplicatingCluster):
         """Wait until every secondary, and each secondary of those, has reported its public key."""
 
         def heard() -> bool:
-            standing = self.parts["a"].standings.current
+            standing = self.parts["a"].state_tracker.current
             assert standing is not None
             return all(site.public_key for one in standing.secondaries for site in (one.site, *one.heirs))
 

@@ -223,7 +223,7 @@ class LocalConsensus:
     def leads(self) -> bool:
         return self._role is Role.LEADER
 
-    def reign(self) -> int:
+    def leader_term(self) -> int:
         return self.term if self._role is Role.LEADER and self._ready else 0
 
     def contact(self) -> tuple[float, bool]:
@@ -301,10 +301,10 @@ class LocalConsensus:
     def set_eligible(self, *, eligible: bool) -> None:
         self.eligible = eligible
 
-    def set_low_on_room(self, *, low: bool) -> None:
+    def set_low_on_disk(self, *, low: bool) -> None:
         self.says_low_on_room = low
 
-    def low_on_room(self) -> frozenset[str]:
+    def low_on_disk(self) -> frozenset[str]:
         return self.low_members
 
     async def transfer_leadership(self, target: str = "", *, timeout_s: float) -> str:

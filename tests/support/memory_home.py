@@ -24,7 +24,7 @@ class MemoryHome:
         self.on_step: Callable[[str], None] = lambda _step: None
         self.installs = 0
         self._open: list[MemoryCopy | MemoryReception] = []
-        self.room_bytes: Callable[[], float] = lambda: math.inf
+        self.available_bytes: Callable[[], float] = lambda: math.inf
         """What is free on the disk, for what is received."""
 
     @property
@@ -45,7 +45,7 @@ class MemoryHome:
     def receive(self, files: Files) -> MemoryReception:
         """See StateHome."""
         reception = self._opened(MemoryReception(files))
-        reception.room_bytes = lambda: self.room_bytes()
+        reception.available_bytes = lambda: self.available_bytes()
         return reception
 
     def stage(self) -> MemoryStaging:
@@ -120,7 +120,7 @@ class MemoryReception:
     """A Reception in memory. held: takes up room. gone: is installed or discarded."""
 
     held, gone = False, False
-    room_bytes: Callable[[], float] = staticmethod(lambda: math.inf)
+    available_bytes: Callable[[], float] = staticmethod(lambda: math.inf)
 
     def __init__(self, files: Files) -> None:
         self._digest = digest_of_names(files)
@@ -128,7 +128,7 @@ class MemoryReception:
 
     def write(self, data: bytes) -> None:
         """See Reception."""
-        if self.room_bytes() < len(data):
+        if self.available_bytes() < len(data):
             raise NoSpace("no space left on the disk")
         self._digest.update(data)
         self._data += data

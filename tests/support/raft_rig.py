@@ -128,8 +128,8 @@ class Alone:
         self.changed: list[bytes] = []
         initial = membership.initial(members(cluster)) if node_id in cluster else None
         journal = Journal(self.journal_store, initial=initial)
-        if not fresh and not journal.vouched:
-            journal.vouch()
+        if not fresh and not journal.log_complete:
+            journal.mark_log_complete()
             journal.note_founded()
             journal.sync()
         self.machine = Raft(

@@ -123,7 +123,7 @@ class Story:
         for process in world.processes.values():
             configurations = process.machine.log.configurations
             voter_sets |= {configurations.voters, configurations.previous.voters}
-        unreached = {node_id for node_id, process in world.processes.items() if not process.machine.log.vouched}
+        unreached = {node_id for node_id, process in world.processes.items() if not process.machine.log.log_complete}
         gone: set[str] = set()
         for node_id in world.random.sample(sorted(world.processes), len(world.processes)):
             dead = gone | {node_id}

@@ -71,7 +71,7 @@ class Story:
             try:
                 async with asyncio.timeout(30):
                     part = await cluster.leading()
-                    standing = part.standings.current
+                    standing = part.state_tracker.current
                     if standing is None or standing.role is Role.SECONDARY:
                         await asyncio.sleep(0.5)
                         continue
@@ -90,7 +90,7 @@ class Story:
         while True:
             for cluster in (self.a, self.b):
                 for part in cluster.parts.values():
-                    standing = part.standings.current
+                    standing = part.state_tracker.current
                     for heard in part.source.heard.values():
                         if standing is not None and standing.epoch.id == heard.report.epochs[-1].id:
                             epoch = standing.epoch.id
@@ -123,7 +123,7 @@ class Story:
         """What a node has applied of late is forgotten, as by a restart."""
         for cluster in (self.a, self.b):
             for part in cluster.parts.values():
-                standing = part.standings.current
+                standing = part.state_tracker.current
                 if standing is not None and standing.role is Role.PRIMARY:
                     self.seen["backlog forgotten"] += 1
                     part.source.begin()
@@ -131,7 +131,7 @@ class Story:
     async def _promote(self) -> None:
         for cluster in (self.a, self.b):
             part = await cluster.leading()
-            standing, bookmark = part.standings.current, part.receiver.bookmark
+            standing, bookmark = part.state_tracker.current, part.receiver.bookmark
             if standing is None or standing.role is not Role.SECONDARY or bookmark is None or standing.primary is None:
                 continue
             epoch = standing.epoch.id
@@ -161,7 +161,7 @@ class Story:
         for _ in range(100):
             await asyncio.sleep(self.random.uniform(0, 0.02))
             parts = (*self.a.parts.values(), *self.b.parts.values())
-            if any(part.standings.secondary and not part.standings.whole for part in parts):
+            if any(part.state_tracker.secondary and not part.state_tracker.whole for part in parts):
                 self.seen["lost in the middle of a copy"] += 1
                 await self._cut()
                 await self._promote()
@@ -177,7 +177,7 @@ class Story:
     async def _compare(self) -> None:
         def roles() -> list[Role | None]:
             parts = [next(iter(cluster.parts.values())) for cluster in (self.a, self.b)]
-            return [None if part.standings.current is None else part.standings.current.role for part in parts]
+            return [None if part.state_tracker.current is None else part.state_tracker.current.role for part in parts]
 
         await until(lambda: sorted(str(role) for role in roles()) == ["Role.PRIMARY", "Role.SECONDARY"], "one primary")
         primary, secondary = (self.a, self.b) if roles()[0] is Role.PRIMARY else (self.b, self.a)
@@ -185,7 +185,7 @@ class Story:
         for cluster in (self.a, self.b):
             digests = {node.state.last_revision: node.state.content for node in cluster.nodes.values()}
             assert len(digests) <= len(cluster.nodes)
-        standing = (await primary.leading()).standings.current
+        standing = (await primary.leading()).state_tracker.current
         assert standing is not None
         began_after = {old.id: new.after for old, new in zip(standing.epochs, standing.epochs[1:], strict=False)}
         kept: dict[tuple[str, bytes], int] = {}

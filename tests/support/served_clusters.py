@@ -24,7 +24,7 @@ class ServedCluster(CoreNode):
     def __init__(self, cluster: KeyedCluster, engines: Sequence[Engine] = ()) -> None:
         self.cluster, self.replication = cluster, cluster.parts["a"]
         consensus: Any = InstrumentedConsensus(cluster.raft, Metrics(version="test"), cluster.runtime("a"))
-        consensus.node_id, consensus.propose_elsewhere = "a", self._propose
+        consensus.node_id, consensus.propose_remotely = "a", self._propose
         super().__init__(consensus, engines=engines, check_side_effects=self.replication.fence.check_side_effects)
         consensus.check, consensus.check_read = self.replication.check, self.replication.check_read
         self.core.stop_serving(self.replication.check_serving, self.replication.check_whole)

@@ -55,12 +55,12 @@ class Filling:
             free_bytes = self._free_bytes(process.node_id)
             if free_bytes < 0:
                 raise Violation(f"the disk of {process.node_id} is full")
-            world.stores[process.node_id][1].room_bytes = partial(self._free_bytes, process.node_id)
+            world.stores[process.node_id][1].available_bytes = partial(self._free_bytes, process.node_id)
             room = self._fronts[process.node_id].room
             world.guard(process, partial(room.update, free_bytes - RESERVE_BYTES, RESERVE_BYTES), Queue.TIMERS)
-            process.machine.low_on_room = room.low
+            process.machine.low_on_disk = room.low
             if process.machine.leadership is not None:
-                room.low_members = process.machine.leadership.low_on_room()
+                room.low_members = process.machine.leadership.low_on_disk()
         world.after(LOOK_S, self._look)
 
     # The client

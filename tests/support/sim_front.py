@@ -106,11 +106,11 @@ class Front:
         )
         self.guard.start()
         self._suspension = SuspensionDetector(lambda: PACE * process.clock())
-        self._look()
+        self._poll()
 
-    def _look(self) -> None:
-        self._suspension.look()
-        self._call_later(LOOK_S, self._look)
+    def _poll(self) -> None:
+        self._suspension.poll()
+        self._call_later(LOOK_S, self._poll)
 
     # What the guard is given
 

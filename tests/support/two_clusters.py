@@ -214,7 +214,7 @@ async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mod
     taking = await secondary.leading()
     admitted = await giving.admit(secret, b"", taking.site(), mode)
     of_primary = await primary.leading()
-    standing = of_primary.standings.current
+    standing = of_primary.state_tracker.current
     assert standing is not None
     site, upstream = of_primary.site(), standing.upstream
     await taking.transitions.follow(site, standing.epochs, admitted.id, Batch(), mode, upstream)
@@ -229,7 +229,7 @@ async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) ->
         try:
             part = await secondary.leading()
             bookmark = part.receiver.bookmark
-            whole = bookmark is not None and bookmark.digest and bookmark.whole and part.standings.secondary
+            whole = bookmark is not None and bookmark.digest and bookmark.whole and part.state_tracker.secondary
             if whole and await secondary.total() == await primary.total():
                 return
         except HoldfastError:
@@ -263,4 +263,4 @@ async def clusters(*names: str, seed: int = 0, nodes: str = "a") -> AsyncIterato
 
 def role_of(part: Replication) -> Role | None:
     """What a node takes its cluster for."""
-    return None if part.standings.current is None else part.standings.current.role
+    return None if part.state_tracker.current is None else part.state_tracker.current.role

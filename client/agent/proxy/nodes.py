@@ -117,16 +117,16 @@ class Nodes:
             busy, lasts = None, True
             for target in targets:
                 try:
-                    answer = self._ask(target, attempts, max(0.1, min(silence_s, ends_s - self._clock())))
+                    response = self._ask(target, attempts, max(0.1, min(silence_s, ends_s - self._clock())))
                 except _Failed as failure:
                     why, lasts = f"{target} {failure}", lasts and failure.lasts
                     if failure.sent and not attempts.id:
                         raise Unreachable(f"{why}: the request may or may not have taken effect") from None
                     continue
-                if answer.status not in _PASSING or pinned or not attempts.id:
+                if response.status not in _PASSING or pinned or not attempts.id:
                     self._first = self._targets.index(target)
-                    return answer
-                busy, lasts = answer, lasts and _is_sealed(answer)
+                    return response
+                busy, lasts = response, lasts and _is_sealed(response)
             pause_s = min(PAUSE_S_MAX, 0.1 * 2**attempt) * (0.5 + secrets.randbelow(500) / 1000)
             if not lasts and self._clock() + pause_s < ends_s:
                 self._sleep(pause_s)
@@ -169,7 +169,7 @@ class Nodes:
             if connection is not None:
                 connection.close()
             raise _Failed(_reason(problem), sent=sent, lasts=isinstance(problem, UntrustedCertificate)) from None
-        self._give_back(target, connection, closes=response.will_close)
+        self._release(target, connection, closes=response.will_close)
         return ProxyResponse(response.status, found, body)
 
     def _connect(self, target: str, timeout_s: float) -> http.client.HTTPSConnection:
@@ -190,7 +190,7 @@ class Nodes:
                 one.connection.close()
         return None
 
-    def _give_back(self, target: str, connection: http.client.HTTPSConnection, *, closes: bool) -> None:
+    def _release(self, target: str, connection: http.client.HTTPSConnection, *, closes: bool) -> None:
         with self._lock:
             idle = self._idle.setdefault(target, [])
             if connection.sock is not None and not closes and len(idle) < IDLE_MAX:
@@ -226,9 +226,9 @@ def _pieces(
         connection.close()
 
 
-def _is_sealed(answer: ProxyResponse) -> bool:
+def _is_sealed(response: ProxyResponse) -> bool:
     """Return whether the response is Vault's error for a sealed node, which a retry does not fix."""
-    return isinstance(answer.body, bytes) and b"Vault is sealed" in answer.body
+    return isinstance(response.body, bytes) and b"Vault is sealed" in response.body
 
 
 def _reason(problem: Exception) -> str:

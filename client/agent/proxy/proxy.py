@@ -44,7 +44,7 @@ class Proxy:
     ) -> None:
         self._settings = settings
         self._agents = own
-        self._own = own if settings.lends is not AutoAuthTokenMode.NEVER else str
+        self._own = own if settings.token_mode is not AutoAuthTokenMode.NEVER else str
         self._ended = ended
         self._quits = quits
         self._namespace = config.namespace if settings.prepends else ""
@@ -56,7 +56,7 @@ class Proxy:
             for at in settings.listeners:
                 self._listeners.append(Listener(at, self.serve))
                 log.info("listening on %s", at)
-                if settings.lends is not AutoAuthTokenMode.NEVER and _is_open(at):
+                if settings.token_mode is not AutoAuthTokenMode.NEVER and _is_open(at):
                     log.warning(
                         "anyone who can reach %s can use the agent's token: set tls_client_ca_file and"
                         " tls_require_and_verify_client_cert, or listen on 127.0.0.1",
@@ -109,12 +109,14 @@ class Proxy:
         return replace(request, headers=(*others, ("X-Vault-Namespace", namespace)))
 
     def _with_token(self, request: Request) -> Request:
-        lends = self._settings.lends
+        token_mode = self._settings.token_mode
         brings = request.token or header(request.headers, "authorization").lower().startswith("bearer ")
-        if lends is AutoAuthTokenMode.ALWAYS:
+        if token_mode is AutoAuthTokenMode.ALWAYS:
             others = tuple(pair for pair in request.headers if pair[0].lower() != "authorization")
             return replace(request, headers=others, token=self._own())
-        return replace(request, token=self._own()) if lends is AutoAuthTokenMode.MISSING and not brings else request
+        return (
+            replace(request, token=self._own()) if token_mode is AutoAuthTokenMode.MISSING and not brings else request
+        )
 
     def _forward(self, request: Request) -> ProxyResponse:
         try:

@@ -73,7 +73,7 @@ class ProxySettings:
     """
 
     listeners: Sequence[ListenerSettings] = ()
-    lends: AutoAuthTokenMode = AutoAuthTokenMode.NEVER
+    token_mode: AutoAuthTokenMode = AutoAuthTokenMode.NEVER
     keeps: bool = False
     prepends: bool = False
 
@@ -99,7 +99,7 @@ _LISTENER = {
 _TLS = ("cert_file", "key_file", "client_ca_file", "minimum", "maximum")
 
 
-def lends(value: Any) -> AutoAuthTokenMode:
+def parse_token_mode(value: Any) -> AutoAuthTokenMode:
     """Parse `use_auto_auth_token`."""
     if isinstance(value, str) and value.lower() == "force":
         return AutoAuthTokenMode.ALWAYS
@@ -113,11 +113,14 @@ def proxying(top: Block) -> ProxySettings:
     """Read the proxy's settings from the top-level block."""
     values: dict[str, Any] = {}
     for block in top.blocks("cache", most=1):
-        values |= {"keeps": True} | block.settings({"use_auto_auth_token": ("lends", lends)})
+        values |= {"keeps": True} | block.settings({"use_auto_auth_token": ("token_mode", parse_token_mode)})
         block.ends(*_CONSISTENCY_SETTINGS)
     for block in top.blocks("api_proxy", most=1):
         values |= block.settings(
-            {"use_auto_auth_token": ("lends", lends), "prepend_configured_namespace": ("prepends", boolean)}
+            {
+                "use_auto_auth_token": ("token_mode", parse_token_mode),
+                "prepend_configured_namespace": ("prepends", boolean),
+            }
         )
         block.ends(*_CONSISTENCY_SETTINGS)
     listeners = [listener for block in top.blocks("listener") if (listener := _listener(block)) is not None]

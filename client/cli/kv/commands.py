@@ -90,11 +90,11 @@ def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str,
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     members = app.data(data).members
     with app.client() as client:
-        place = locate(app, client, mount, path) if cas is None else locate_versioned(app, client, mount, path)
-        if not place.versioned:
-            put_plain(app, client, place, members)
+        location = locate(app, client, mount, path) if cas is None else locate_versioned(app, client, mount, path)
+        if not location.versioned:
+            put_plain(app, client, location, members)
             return
-        written = client.kv.put(place.name, members, cas=cas, mount=place.mount)
+        written = client.kv.put(location.name, members, cas=cas, mount=location.mount)
     _show_version(app, written, field)
 
 
@@ -136,8 +136,8 @@ def patch(
     if not members:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
-        written = patch_secret(app, client, place, members, cas=cas, method=method)
+        location = locate_versioned(app, client, mount, path)
+        written = patch_secret(app, client, location, members, cas=cas, method=method)
     _show_version(app, written, field)
 
 
@@ -163,16 +163,16 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
       PGPASSWORD=$(holdfast kv get -field=password secret/myapp/db) psql
     """
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path) if version else locate(app, client, mount, path)
-        if not place.versioned:
-            show_plain(app, client, place, field)
+        location = locate_versioned(app, client, mount, path) if version else locate(app, client, mount, path)
+        if not location.versioned:
+            show_plain(app, client, location, field)
             return
         try:
-            secret = client.kv.get(place.name, version=version, mount=place.mount)
+            secret = client.kv.get(location.name, version=version, mount=location.mount)
         except NotFound as missing:
             if "no secret is stored" not in missing.message:  # a version, mount or namespace is missing
                 raise
-            raise NotFound(f"{missing.message}: {place.path}. {_not_found_hint(place, path)}") from None
+            raise NotFound(f"{missing.message}: {location.path}. {_not_found_hint(location, path)}") from None
     if field:
         if secret.data is None:
             raise NotFound(_explain_missing_data(secret))
@@ -185,12 +185,12 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
     app.show(value, lambda: _secret_text(secret))
 
 
-def _not_found_hint(place: SecretLocation, typed: str) -> str:
+def _not_found_hint(location: SecretLocation, typed: str) -> str:
     """Return a hint for a path that has no secret."""
-    part, _, below = place.name.partition("/")
+    part, _, below = location.name.partition("/")
     if part in ("data", "metadata") and below:
-        return f"Only API and policy paths include {part}/. Use `holdfast kv get {place.mount}/{below}`."
-    folder = place.path if typed.endswith("/") else place.path.rpartition("/")[0]
+        return f"Only API and policy paths include {part}/. Use `holdfast kv get {location.mount}/{below}`."
+    folder = location.path if typed.endswith("/") else location.path.rpartition("/")[0]
     return f"List the existing secrets with `holdfast kv list {folder}/`."
 
 
@@ -212,11 +212,11 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
       holdfast kv list -recursive -format=json secret/myapp
     """
     with app.client() as client:
-        place = locate(app, client, mount, path, whole_mount=True)
-        if place.versioned:
-            names = client.kv.list(place.name, recursive=recursive, filtered=filtered, mount=place.mount)
+        location = locate(app, client, mount, path, whole_mount=True)
+        if location.versioned:
+            names = client.kv.list(location.name, recursive=recursive, filtered=filtered, mount=location.mount)
         else:
-            names = list_plain(client, place, recursive=recursive, filtered=filtered)
+            names = list_plain(client, location, recursive=recursive, filtered=filtered)
         keys = sorted(names)
     if not keys:
         raise NotFound("no keys exist under this path.")
@@ -241,13 +241,15 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> 
     """
     chosen = _merge_versions(versions)
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path) if chosen else locate(app, client, mount, path)
-        if not place.versioned:
-            delete_plain(app, client, place)
+        location = locate_versioned(app, client, mount, path) if chosen else locate(app, client, mount, path)
+        if not location.versioned:
+            delete_plain(app, client, location)
             return
-        client.kv.delete(place.name, chosen, mount=place.mount)
-    app.say(f"Deleted {_format_versions(chosen) if chosen else 'the current version'} of {place.path}, if it existed.")
-    app.say("To restore a deleted version: holdfast kv undelete -versions=N PATH.")
+        client.kv.delete(location.name, chosen, mount=location.mount)
+    app.print_message(
+        f"Deleted {_format_versions(chosen) if chosen else 'the current version'} of {location.path}, if it existed."
+    )
+    app.print_message("To restore a deleted version: holdfast kv undelete -versions=N PATH.")
 
 
 @kv.command(context_settings=SETTINGS)
@@ -264,9 +266,9 @@ def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -
     """
     chosen = _require_versions(versions)
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
-        client.kv.undelete(place.name, chosen, mount=place.mount)
-    app.say(f"Undeleted {_format_versions(chosen)}.")
+        location = locate_versioned(app, client, mount, path)
+        client.kv.undelete(location.name, chosen, mount=location.mount)
+    app.print_message(f"Undeleted {_format_versions(chosen)}.")
 
 
 @kv.command(context_settings=SETTINGS)
@@ -286,9 +288,9 @@ def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, ye
     chosen = _require_versions(versions)
     app.confirm(f"This permanently destroys {_format_versions(chosen)}.", yes=yes)
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
-        client.kv.destroy(place.name, chosen, mount=place.mount)
-    app.say(f"Destroyed {_format_versions(chosen)}.")
+        location = locate_versioned(app, client, mount, path)
+        client.kv.destroy(location.name, chosen, mount=location.mount)
+    app.print_message(f"Destroyed {_format_versions(chosen)}.")
 
 
 @kv.command(context_settings=SETTINGS)
@@ -305,8 +307,8 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
       holdfast kv rollback -version=2 secret/myapp/db
     """
     with app.client() as client, app.preparing(client) as reading:
-        place = locate_versioned(app, client, mount, path)
-        name, where = place.name, place.mount
+        location = locate_versioned(app, client, mount, path)
+        name, where = location.name, location.mount
         current = reading.kv.get_metadata(name, mount=where).current_version
         earlier = reading.kv.get(name, version=version, mount=where)
         if earlier.data is None:
@@ -385,4 +387,4 @@ def enable_versioning(app: App, mount_path: str) -> None:
     """
     mount = mount_path.strip("/")
     app.write(f"sys/mounts/{mount}/tune", {"options": {"version": "2"}})
-    app.say(f"Enabled versioning at {mount}/.")
+    app.print_message(f"Enabled versioning at {mount}/.")

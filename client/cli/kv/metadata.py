@@ -47,8 +47,8 @@ def get(app: App, path: str, mount: str, field: str) -> None:
       holdfast kv metadata get secret/myapp/db
     """
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
-        stored = client.kv.get_metadata(place.name, mount=place.mount)
+        location = locate_versioned(app, client, mount, path)
+        stored = client.kv.get_metadata(location.name, mount=location.mount)
     facts = _facts(stored)
     if field:
         app.show_field(facts, field)
@@ -93,9 +93,9 @@ def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **
     mount_and_path(mount, path)
     custom, settings = _custom(custom_metadata), _parse_settings(options)
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
-        client.kv.put_metadata(place.name, custom_metadata=custom or None, mount=place.mount, **settings)
-    app.say("Metadata written.")
+        location = locate_versioned(app, client, mount, path)
+        client.kv.put_metadata(location.name, custom_metadata=custom or None, mount=location.mount, **settings)
+    app.print_message("Metadata written.")
 
 
 @metadata.command(context_settings=SETTINGS)
@@ -137,16 +137,20 @@ def patch(
         )
     _parse_settings(options)
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
+        location = locate_versioned(app, client, mount, path)
         try:
-            client.logical.patch(f"{place.mount}/metadata/{place.name}", changes)
+            client.logical.patch(f"{location.mount}/metadata/{location.name}", changes)
         except (PermissionDenied, Unimplemented) as denial:
-            _read_and_write(app, client, place, changes, denial)
-    app.say("Metadata written.")
+            _read_and_write(app, client, location, changes, denial)
+    app.print_message("Metadata written.")
 
 
 def _read_and_write(
-    app: App, client: Client, place: SecretLocation, changes: dict[str, Any], denial: PermissionDenied | Unimplemented
+    app: App,
+    client: Client,
+    location: SecretLocation,
+    changes: dict[str, Any],
+    denial: PermissionDenied | Unimplemented,
 ) -> None:
     """Patch by reading and writing, for tokens without the "patch" capability and for older nodes.
 
@@ -158,9 +162,9 @@ def _read_and_write(
     try:
         if custom := changes.get("custom_metadata"):
             with app.preparing(client) as reading:
-                stored = reading.kv.get_metadata(place.name, mount=place.mount).custom_metadata
+                stored = reading.kv.get_metadata(location.name, mount=location.mount).custom_metadata
             custom = {name: value for name, value in {**stored, **custom}.items() if value is not None}
-        client.kv.put_metadata(place.name, custom_metadata=custom, mount=place.mount, **settings)
+        client.kv.put_metadata(location.name, custom_metadata=custom, mount=location.mount, **settings)
     except PermissionDenied:
         raise denial from None
 
@@ -173,8 +177,8 @@ def _parse_settings(options: Mapping[str, Any]) -> dict[str, Any]:
     return {**options, "delete_version_after": parse_duration(after, field="-delete-version-after")}
 
 
-def _custom(given: tuple[str, ...]) -> dict[str, str]:
-    return named_values(given, "-custom-metadata=key=value", field="custom_metadata")
+def _custom(arguments: tuple[str, ...]) -> dict[str, str]:
+    return named_values(arguments, "-custom-metadata=key=value", field="custom_metadata")
 
 
 @metadata.command(context_settings=SETTINGS)
@@ -192,9 +196,9 @@ def delete(app: App, path: str, mount: str, yes: bool) -> None:  # noqa: FBT001
     mount_and_path(mount, path)
     app.confirm("This permanently deletes the secret and all its versions.", yes=yes)
     with app.client() as client:
-        place = locate_versioned(app, client, mount, path)
-        client.kv.delete_metadata(place.name, mount=place.mount)
-    app.say("Deleted the secret and all its versions.")
+        location = locate_versioned(app, client, mount, path)
+        client.kv.delete_metadata(location.name, mount=location.mount)
+    app.print_message("Deleted the secret and all its versions.")
 
 
 def _facts(stored: KvMetadata) -> dict[str, Any]:

@@ -77,11 +77,11 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
 
 def locate_versioned(app: App, client: Client, mount: str, path: str) -> SecretLocation:
     """Resolve a location like `locate`, and raise LocalError if the mount is not versioned."""
-    place = locate(app, client, mount, path)
-    if not place.versioned:
+    location = locate(app, client, mount, path)
+    if not location.versioned:
         raise LocalError(
-            f"this command needs versioning, which {place.mount}/ does not have. Enable it with `holdfast kv"
-            f" enable-versioning {place.mount}`.",
+            f"this command needs versioning, which {location.mount}/ does not have. Enable it with `holdfast kv"
+            f" enable-versioning {location.mount}`.",
             field="path",
         )
-    return place
+    return location

@@ -17,15 +17,15 @@ if TYPE_CHECKING:
 _PAGE = 1000
 
 
-def put_plain(app: App, client: Client, place: SecretLocation, members: Mapping[str, Any]) -> None:
+def put_plain(app: App, client: Client, location: SecretLocation, members: Mapping[str, Any]) -> None:
     """Write a secret to a KV version 1 mount."""
-    client.logical.write(place.path, members)
-    app.say(f"Written. {place.mount}/ is not versioned, so any previous value was replaced.")
+    client.logical.write(location.path, members)
+    app.print_message(f"Written. {location.mount}/ is not versioned, so any previous value was replaced.")
 
 
-def show_plain(app: App, client: Client, place: SecretLocation, field: str) -> None:
+def show_plain(app: App, client: Client, location: SecretLocation, field: str) -> None:
     """Read and print a secret from a KV version 1 mount."""
-    response = client.logical.read(place.path)
+    response = client.logical.read(location.path)
     data = response.data or {}
     if field:
         app.show_field(data, field)
@@ -35,12 +35,12 @@ def show_plain(app: App, client: Client, place: SecretLocation, field: str) -> N
     app.show(envelope(response, data), lambda: f"{heading}\n{text}")
 
 
-def list_plain(client: Client, place: SecretLocation, *, recursive: bool, filtered: bool) -> Iterator[str]:
+def list_plain(client: Client, location: SecretLocation, *, recursive: bool, filtered: bool) -> Iterator[str]:
     """Yield the keys under a path of a KV version 1 mount, fetching them in pages."""
     parameters: dict[str, Any] = {"limit": _PAGE, "recursive": recursive, "filtered": filtered}
     while True:
         try:
-            data = client.logical.list(place.path, parameters).data or {}
+            data = client.logical.list(location.path, parameters).data or {}
         except NotFound:
             return
         keys = [str(key) for key in data.get("keys") or ()]
@@ -50,10 +50,10 @@ def list_plain(client: Client, place: SecretLocation, *, recursive: bool, filter
         parameters["after"] = keys[-1]
 
 
-def delete_plain(app: App, client: Client, place: SecretLocation) -> None:
+def delete_plain(app: App, client: Client, location: SecretLocation) -> None:
     """Delete a secret from a KV version 1 mount."""
-    client.logical.delete(place.path)
-    app.say("Permanently deleted.")
+    client.logical.delete(location.path)
+    app.print_message("Permanently deleted.")
 
 
 # Patching: in one request, or as a read and a write for tokens without the "patch" capability.
@@ -64,32 +64,38 @@ if TYPE_CHECKING:
 
 
 def patch_secret(
-    app: App, client: Client, place: SecretLocation, changes: Mapping[str, Any], *, cas: int | None, method: str | None
+    app: App,
+    client: Client,
+    location: SecretLocation,
+    changes: Mapping[str, Any],
+    *,
+    cas: int | None,
+    method: str | None,
 ) -> KvVersion:
     """Merge `changes` into the current version. `method` is "patch", "rw", or None to try both in that order."""
     if method != "rw":
         try:
-            return client.kv.patch(place.name, changes, cas=cas, mount=place.mount)
+            return client.kv.patch(location.name, changes, cas=cas, mount=location.mount)
         except PermissionDenied as refused:
             if method == "patch":
                 raise
             try:
-                return _read_and_write(app, client, place, changes, cas)
+                return _read_and_write(app, client, location, changes, cas)
             except PermissionDenied:
                 raise refused from None
-    return _read_and_write(app, client, place, changes, cas)
+    return _read_and_write(app, client, location, changes, cas)
 
 
 def _read_and_write(
-    app: App, client: Client, place: SecretLocation, changes: Mapping[str, Any], cas: int | None
+    app: App, client: Client, location: SecretLocation, changes: Mapping[str, Any], cas: int | None
 ) -> KvVersion:
     """Patch with a read and a check-and-set write. Raises Conflict after a concurrent write."""
     with app.preparing(client) as reading:
-        secret = reading.kv.get(place.name, mount=place.mount)
+        secret = reading.kv.get(location.name, mount=location.mount)
     if secret.data is None:
         raise NotFound("cannot patch the secret: its current version is deleted.")
     merged = merge(secret.data, changes)
-    return client.kv.put(place.name, merged, cas=secret.version if cas is None else cas, mount=place.mount)
+    return client.kv.put(location.name, merged, cas=secret.version if cas is None else cas, mount=location.mount)
 
 
 def merge(data: Any, changes: Mapping[str, Any]) -> dict[str, Any]:

@@ -66,9 +66,9 @@ class _CallbackHandler(BaseHTTPRequestHandler):
         """Log nothing, because the request contains the authorization code."""
 
 
-def log_in_by_browser(app: App, given: dict[str, str], path: str) -> LogicalResponse:
-    """Log in through an OIDC provider. `given` may have role, port and skip_browser."""
-    port = given.get("port") or str(PORT)
+def log_in_by_browser(app: App, arguments: dict[str, str], path: str) -> LogicalResponse:
+    """Log in through an OIDC provider. `arguments` may have role, port and skip_browser."""
+    port = arguments.get("port") or str(PORT)
     if not port.isdecimal() or not 0 < int(port) < 65536:
         raise LocalError("port must be a number from 1 to 65535.", field="port")
     client_nonce = secrets.token_hex(16)
@@ -78,7 +78,7 @@ def log_in_by_browser(app: App, given: dict[str, str], path: str) -> LogicalResp
     except OSError as error:
         raise LocalError(f"cannot listen on local port {port}: {error.strerror}. Choose another with port=.") from None
     with server, app.client(token="", wrap_ttl_s=0) as client:
-        parameters = {"role": given.get("role", ""), "redirect_uri": uri, "client_nonce": client_nonce}
+        parameters = {"role": arguments.get("role", ""), "redirect_uri": uri, "client_nonce": client_nonce}
         authorization = client.logical.write(f"auth/{path.strip('/')}/oidc/auth_url", parameters).data or {}
         url = str(authorization.get("auth_url"))
         if "poll_interval" in authorization:
@@ -87,7 +87,7 @@ def log_in_by_browser(app: App, given: dict[str, str], path: str) -> LogicalResp
         if not url.startswith(("https://", "http://")) or not server.state:
             raise LocalError("the server returned no valid authorization URL. Check `holdfast read auth/PATH/config`.")
         click.echo(f"Complete the login in your browser:\n\n    {url}\n\nWaiting for the login ...", err=True)
-        if given.get("skip_browser", "").lower() not in ("true", "1"):
+        if arguments.get("skip_browser", "").lower() not in ("true", "1"):
             webbrowser.open(url)
         end = time.monotonic() + WAIT_S
         while server.callback_query is None:

@@ -273,12 +273,12 @@ def _warn_of_environment(app: App) -> None:
         )
 
 
-def _token(app: App, given: str | None) -> str:
-    if given is None:
+def _token(app: App, arguments: str | None) -> str:
+    if arguments is None:
         if app.settings.get("token"):
             return checked_token(app.settings["token"])
         return checked_token(hidden("Token (will be hidden): "))
-    text = given.removeprefix("token=")
+    text = arguments.removeprefix("token=")
     if text == "-":
         return checked_token(input_line())
     if not text:

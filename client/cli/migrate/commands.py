@@ -58,9 +58,9 @@ def _options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the shared flags, and pass them to the command as one `MigrateOptions`."""
 
     @functools.wraps(command)
-    def gathered(*args: Any, **given: Any) -> Any:
-        options = MigrateOptions(**{flag.name: given.pop(flag.name) for flag in fields(MigrateOptions)})
-        return command(*args, options=options, **given)
+    def gathered(*args: Any, **arguments: Any) -> Any:
+        options = MigrateOptions(**{flag.name: arguments.pop(flag.name) for flag in fields(MigrateOptions)})
+        return command(*args, options=options, **arguments)
 
     for option in reversed(
         (
@@ -128,7 +128,7 @@ def vault(app: App, source: str, options: MigrateOptions) -> int:
 
     own = {name: value for name, value in app.environment.items() if not name.startswith(_VAULTS)}
     line = ProgressLine()
-    with vault_api(app, source, line.say) as api:
+    with vault_api(app, source, line.print_message) as api:
         return _run(
             replace(app, environment=own),
             VaultSource(api, Selection(options.path, options.to, options.exclude)),

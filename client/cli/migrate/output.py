@@ -28,9 +28,9 @@ class ProgressLine:
 
     def show(self, doing: str, done: int, total: int) -> None:
         """Report the number of secrets processed in the current phase."""
-        self.say(f"{doing} {done:,} of {total:,} secrets")
+        self.print_message(f"{doing} {done:,} of {total:,} secrets")
 
-    def say(self, text: str) -> None:
+    def print_message(self, text: str) -> None:
         """Print `text`, unless the line was updated too recently."""
         now = self._clock()
         if now - self._last < self._every_s:

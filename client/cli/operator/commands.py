@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
-from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, tell
+from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, format_for_stderr
 from holdfast.client.cli.output import table
 from holdfast.client.cli.status import status_facts, status_text
 from holdfast.client.local_errors import LocalError
@@ -180,7 +180,7 @@ def seal(app: App) -> None:
     """
     with app.client() as client:
         client.sys.seal()
-    app.say("The node is sealed.")
+    app.print_message("The node is sealed.")
 
 
 @operator.command("step-down", context_settings=SETTINGS)
@@ -205,7 +205,7 @@ def _show_whether_initialized(app: App) -> int:
         with app.client(max_retries=0) as client:
             initialized = client.sys.seal_status().initialized
     except HoldfastError as error:
-        click.echo(tell(error, app.format), err=True)
+        click.echo(format_for_stderr(error, app.format), err=True)
         return EXIT_LOCAL
     text = "The cluster is initialised." if initialized else "The cluster is not initialised: `holdfast operator init`."
     app.show({"initialized": initialized}, lambda: text)

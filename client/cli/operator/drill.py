@@ -132,10 +132,10 @@ def _next_step(folder: str) -> str:
         raise LocalError("the drill of this terminal has ended.") from None
 
 
-def _shape(app: App, config: str | None, given: Mapping[str, Any]) -> dict[str, Any]:
+def _shape(app: App, config: str | None, arguments: Mapping[str, Any]) -> dict[str, Any]:
     """Return the drill cluster's settings. Precedence: flags, node.yaml, the configured cluster, defaults."""
     settings = _shape_from_file(Path(config)) if config else {}
-    shape = {**settings, **given}
+    shape = {**settings, **arguments}
     configured = bool(app.settings.get("addresses") or lookup(app.environment, "ADDR"))
     if configured and not {"nodes", "shares", "threshold"} <= set(shape):
         shape = {**_shape_from_cluster(app), **shape}

@@ -37,8 +37,8 @@ class OperationToken:
         return _status(self._logical.delete(f"{_PATH}/attempt").data)
 
 
-def _status(answer: Mapping[str, Any] | None) -> RootStatus:
-    fields = answer or {}
+def _status(response: Mapping[str, Any] | None) -> RootStatus:
+    fields = response or {}
     return RootStatus(
         required=fields.get("required", 0),
         nonce=fields.get("nonce", ""),

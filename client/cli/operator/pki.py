@@ -74,7 +74,7 @@ def forget_ca(app: App) -> None:
       holdfast operator pki forget-ca
     """
     app.delete(_PATH)
-    app.say("Removed the CA's private key from the cluster.")
+    app.print_message("Removed the CA's private key from the cluster.")
 
 
 def _text(name: str, field: str) -> str:

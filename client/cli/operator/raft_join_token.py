@@ -92,7 +92,7 @@ def revoke(app: App, token_id: str) -> None:
         names = (client.logical.list(_TOKENS).data or {}).get("keys", [])
         (name,) = [name for name in names if name.startswith(token_id)][:1] or [token_id]
         client.logical.delete(f"{_TOKENS}/{name}")
-    app.say("Revoked the join token.")
+    app.print_message("Revoked the join token.")
 
 
 @join_token.command(context_settings=SETTINGS)
@@ -109,7 +109,7 @@ def trust(app: App, node_id: str, withdraw: bool) -> None:  # noqa: FBT001
       holdfast operator raft join-token trust node-4
     """
     app.write(f"{_NODES}/{node_id}", {"share_keys": not withdraw})
-    app.say(f"Members {'no longer' if withdraw else 'now'} send the root key to {node_id}.")
+    app.print_message(f"Members {'no longer' if withdraw else 'now'} send the root key to {node_id}.")
 
 
 @join_token.command(context_settings=SETTINGS)
@@ -126,4 +126,4 @@ def forget(app: App, node_id: str) -> None:
       holdfast operator raft join-token forget node-4
     """
     app.delete(f"{_NODES}/{node_id}")
-    app.say(f"A join token may be used for {node_id} again.")
+    app.print_message(f"A join token may be used for {node_id} again.")

@@ -108,7 +108,7 @@ def revoke_secondary(app: App, name: str) -> None:
       holdfast operator replication revoke-secondary paris
     """
     app.write(f"{_DR}/primary/revoke-secondary", {"id": name})
-    app.say(f"Revoked {name}. It receives no further data.")
+    app.print_message(f"Revoked {name}. It receives no further data.")
 
 
 @replication.command("stop-writes-after", context_settings=SETTINGS)
@@ -255,7 +255,7 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
             for kind in both:  # disabling one kind disables both if the other has no secondaries
                 if (client.logical.read(f"{_BASE}/{kind}/status").data or {})["mode"] == "primary":
                     client.logical.write(f"{_BASE}/{kind}/primary/disable", {})
-    app.say("Replication is disabled.")
+    app.print_message("Replication is disabled.")
 
 
 replication.add_command(unsent)

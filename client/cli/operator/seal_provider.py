@@ -90,7 +90,7 @@ def remove(app: App, name: str) -> None:
     """
     with app.client() as client:
         client.seal_providers.remove(name)
-    app.say(f"{name} was removed.")
+    app.print_message(f"{name} was removed.")
 
 
 @seal_provider.command("list", context_settings=SETTINGS)

@@ -108,7 +108,7 @@ def discard(app: App, yes: bool) -> None:  # noqa: FBT001
     app.confirm("Changes that have not been re-applied are permanently lost.", yes=yes)
     with app.client() as client:
         client.logical.delete(_UNSENT)
-    app.say("The unsent changes were discarded.")
+    app.print_message("The unsent changes were discarded.")
 
 
 def _table(changes: Sequence[Mapping[str, Any]]) -> str:

@@ -139,16 +139,16 @@ class ProviderType(Generic[C]):
     open: Callable[[Mapping[str, str], C, str], Provider]
     development: bool = False
 
-    def checked(self, given: Mapping[str, str]) -> dict[str, str]:
+    def checked(self, settings: Mapping[str, str]) -> dict[str, str]:
         """Validate the parameters and return them with defaults. Raise InvalidArgument naming the invalid one."""
         known = {parameter.name: parameter for parameter in self.parameters}
-        for name in given:
+        for name in settings:
             if name not in known:
                 takes = ", ".join(known) or "none"
                 raise InvalidArgument(f"{self.name} has no such parameter; it takes: {takes}", field="parameters")
         values: dict[str, str] = {}
         for name, parameter in known.items():
-            value = given.get(name, "") or parameter.default
+            value = settings.get(name, "") or parameter.default
             if not value:
                 if parameter.required:
                     raise InvalidArgument(f"{self.name} needs {name}=: {parameter.help}", field=name)

@@ -144,7 +144,7 @@ class ProviderManager:
 
     async def _check_all(self, providers: ProviderList) -> None:
         """Check every provider. Sealing cancels the checks, so that a sealed node receives no wrapping key."""
-        self._checks = [asyncio.create_task(self._check_in_turn(record)) for record in providers.providers]
+        self._checks = [asyncio.create_task(self._check_serially(record)) for record in providers.providers]
         try:
             if self._checks:
                 await asyncio.wait(self._checks)
@@ -159,7 +159,7 @@ class ProviderManager:
         if self._checks:
             await asyncio.wait(self._checks)
 
-    async def _check_in_turn(self, record: ProviderRecord) -> None:
+    async def _check_serially(self, record: ProviderRecord) -> None:
         async with self._turns:
             await self._check(record)
 

@@ -79,7 +79,7 @@ async def verify_code(view: StorageView, entity_id: str, method: Method, code: s
     factor = await load(view, entity_id, method.id)
     if factor is None:
         raise PermissionDenied(
-            f"permission denied: you are not enrolled in the MFA method {method.shown} yet: ask an operator to"
+            f"permission denied: you are not enrolled in the MFA method {method.display_name} yet: ask an operator to"
             " enroll you (identity/mfa/method/totp/admin-generate)"
         )
     retry_at = factor.opens(method.attempts_max)

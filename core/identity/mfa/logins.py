@@ -140,24 +140,26 @@ async def enforce_login_mfa(
     if not applicable:
         _delete_pending(txn, at)
         return None
-    ways: dict[str, Sequence[Method]] = {}
+    methods_by_enforcement: dict[str, Sequence[Method]] = {}
     for item, _ in applicable:
         # An enforcement in a child namespace may have the name of one above it, and both apply.
-        name = f"{item.name} ({item.id})" if item.name in ways else item.name
-        ways[name] = _methods(item, settings)
+        name = f"{item.name} ({item.id})" if item.name in methods_by_enforcement else item.name
+        methods_by_enforcement[name] = _methods(item, settings)
     if not at.codes:
-        return await _store_pending(txn, login, at, ways, settings, list(subjects), now=now, random_bytes=random_bytes)
+        return await _store_pending(
+            txn, login, at, methods_by_enforcement, settings, list(subjects), now=now, random_bytes=random_bytes
+        )
     # Where several entities have a factor, that of the entity which an enforcement singles out counts.
     owners = [*(id_ for ids in sorted((ids for _, ids in applicable), key=len) for id_ in ids), *subjects]
     proven = set[str]()
-    for name, methods in ways.items():
+    for name, methods in methods_by_enforcement.items():
         if any(method.id in proven for method in methods):
             continue
         supplied = [(method, code) for method in methods if (code := at.codes.of(method))]
         if not supplied:
             raise PermissionDenied(
                 f"permission denied: the login enforcement {name} requires an MFA code for"
-                f" {' or '.join(method.shown for method in methods) or 'a deleted method: ask an operator'}"
+                f" {' or '.join(method.display_name for method in methods) or 'a deleted method: ask an operator'}"
             )
         method, code = supplied[0]
         if not await factors.verify_code(view, await _owner(view, owners, method.id) or entity_id, method, code, now):
@@ -204,7 +206,7 @@ async def _store_pending(
     txn: Transaction,
     login: Login,
     at: LoginOrigin,
-    ways: Mapping[str, Sequence[Method]],
+    methods_by_enforcement: Mapping[str, Sequence[Method]],
     settings: EffectiveMfaSettings,
     entity_ids: Sequence[str],
     *,
@@ -229,7 +231,7 @@ async def _store_pending(
     view = txn.view(identity_prefix(at.scope))
     txn.view(PENDING_PREFIX).put(id_, msgspec.msgpack.encode(pending))
     constraints: dict[str, Any] = {}
-    for name, methods in ways.items():
+    for name, methods in methods_by_enforcement.items():
         enrolled_ids = {item.id for item in methods if await _owner(view, entity_ids, item.id)}
         ordered = sorted(
             methods, key=lambda item: item.id not in enrolled_ids

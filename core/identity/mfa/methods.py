@@ -262,7 +262,7 @@ def enroll(view: StorageView, method: Method, entity: Entity, random_bytes: Call
         skew=method.skew,
     )
     factors.put(view, entity.id, method.id, Factor(key=key))
-    return key.shown(method.qr_size)
+    return key.to_response(method.qr_size)
 
 
 async def _destroy(ctx: HandlerContext, tree: StorageView) -> Response:

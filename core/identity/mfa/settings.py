@@ -45,7 +45,7 @@ class Method(msgspec.Struct, frozen=True, kw_only=True):
     enrols: bool = False
 
     @property
-    def shown(self) -> str:
+    def display_name(self) -> str:
         """The display name: the method's name, or else its ID."""
         return self.name or self.id
 

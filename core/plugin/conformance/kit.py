@@ -28,7 +28,7 @@ from holdfast.core.mounts.path_help import engine_help
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin.conformance.hooks import Hooks
 from holdfast.core.plugin.conformance.memory import MemoryView, NothingElse
-from holdfast.core.plugin.conformance.shown import everything_shown, strings
+from holdfast.core.plugin.conformance.shown import loggable_text, strings
 from holdfast.core.plugin.conformance.trial import LATER, NotConforming, Run, Sample, Trial, leave_empty
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec
 from holdfast.core.plugin.fields import parse
@@ -193,7 +193,7 @@ class Conformance:
                     except InvalidArgument as error:
                         if not (error.field or "").startswith(name):
                             failures.append(f"{where}: a malformed {name} is rejected without naming it in `field`")
-                        if CANARY in everything_shown(error):
+                        if CANARY in loggable_text(error):
                             failures.append(f"{where}: the error for {name} echoes the value")
                     except Exception as error:  # noqa: BLE001  (what is looked for)
                         failures.append(
@@ -251,7 +251,7 @@ class Conformance:
                 except Fatal as error:
                     failures.append(f"{sample} with an odd {name}: {error!r}, but nothing is damaged")
                 except HoldfastError as error:
-                    if CANARY in everything_shown(error):
+                    if CANARY in loggable_text(error):
                         failures.append(f"{sample} with an odd {name}: the error echoes the value")
                 except Exception as error:  # noqa: BLE001  (what is looked for)
                     failures.append(
@@ -319,7 +319,7 @@ class Conformance:
         for sample, outcome in zip(self._samples, run.outcomes, strict=True):
             texts[f"{sample}: the response's repr"] = repr(outcome.response)
             if outcome.error is not None:
-                texts[f"{sample}: the error"] = everything_shown(outcome.error)
+                texts[f"{sample}: the error"] = loggable_text(outcome.error)
         _raise([f"{where} shows a secret" for where, text in texts.items() if any(item in text for item in secrets)])
 
     def damaged_records_are_corruption(self) -> None:
@@ -340,7 +340,7 @@ class Conformance:
                 try:
                     await self._trial.evaluate(engine, sample, damaged, index, LATER)
                 except HoldfastError as error:
-                    if CANARY in everything_shown(error):
+                    if CANARY in loggable_text(error):
                         failures.append(f"{sample} on a damaged record: the error reveals the record's content")
                 except Exception as error:  # noqa: BLE001  (what is looked for)
                     failures.append(
@@ -375,7 +375,7 @@ def _refused(failures: list[str], where: str, declared: OperationSpec, data: Map
     except InvalidArgument as error:
         if error.field != field:
             failures.append(f"{where} is rejected without the field {field!r}")
-        if CANARY in everything_shown(error):
+        if CANARY in loggable_text(error):
             failures.append(f"{where} is echoed in the error")
     else:
         failures.append(f"{where} is accepted")

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 
-def everything_shown(error: BaseException) -> str:
+def loggable_text(error: BaseException) -> str:
     """Return everything that a log could show of an error: its message, repr and causes, but no source lines."""
     text = f"{error} {error!r} {getattr(error, 'details', '')}"
     chain: list[BaseException] = []

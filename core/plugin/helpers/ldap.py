@@ -43,7 +43,7 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         return [url.strip() for url in self.url.split(",") if url.strip()]
 
 
-def open_connection(connection: Any, place: LdapEndpoint) -> None:
+def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
     """Open an ldap3 connection, with TLS if the URL or `starttls` asks for it.
 
     Raises ssl.SSLError if the handshake fails, and otherwise whatever ldap3 raises."""
@@ -57,7 +57,7 @@ def open_connection(connection: Any, place: LdapEndpoint) -> None:
 
         def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:  # noqa: ARG002, FBT001
             try:
-                context = client_context(cadata=place.certificate or None)
+                context = client_context(cadata=endpoint.certificate or None)
                 connection.socket = context.wrap_socket(connection.socket, server_hostname=connection.server.host)
             except ssl.SSLError as error:
                 failures.append(error)
@@ -66,7 +66,7 @@ def open_connection(connection: Any, place: LdapEndpoint) -> None:
     connection.server.tls = Tls()
     try:
         connection.open()
-        if place.starttls and not connection.server.ssl:
+        if endpoint.starttls and not connection.server.ssl:
             connection.start_tls()
     except LDAPException:
         if failures:  # ldap3 replaces the error with one that has lost the reason

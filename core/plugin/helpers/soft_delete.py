@@ -34,7 +34,7 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
         """Return when an object deleted at this time is permanently removed."""
         return deleted + timedelta(days=self.days)
 
-    def shown(self) -> dict[str, int | bool]:
+    def to_response(self) -> dict[str, int | bool]:
         """Return the settings as response fields."""
         return {"recovery_days": self.days, "purge_protection": self.purge_protection}
 

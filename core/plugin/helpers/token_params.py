@@ -41,9 +41,9 @@ TOKEN_FIELDS: Mapping[str, Field] = {
 """The declarations of all token parameters. An omitted parameter is None."""
 
 
-def type_of(given: str) -> tuple[bool, TokenType]:
+def type_of(value: str) -> tuple[bool, TokenType]:
     """Return whether a valid token_type is forced, and the type."""
-    return _TYPES[given]
+    return _TYPES[value]
 
 
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,7 +82,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
                     raise InvalidArgument(f"a batch token cannot have {name.removeprefix('token_')}", field=name)
         return params
 
-    def shown(self) -> dict[str, Any]:
+    def to_response(self) -> dict[str, Any]:
         """Return the parameters as response fields."""
         return {
             name: list(value) if isinstance(value := getattr(self, name), tuple) else value for name in TOKEN_FIELDS

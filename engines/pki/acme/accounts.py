@@ -23,41 +23,41 @@ _SECRET_START = jws.decode_base64url("holdfast-eab", "")
 """A fixed prefix, so that no EAB key starts with a dash and is mistaken for a command-line option."""
 
 
-async def new_account(asked: AcmeRequest) -> AcmeResponse:
+async def new_account(request: AcmeRequest) -> AcmeResponse:
     """Create an account, or return the existing account of the signing key."""
-    payload, directory = asked.message.members(), asked.directory
-    path = f"acme/keys/{jws.thumbprint(asked.key)}/{store.directory_hash(directory.name)}"
-    existing_id = await asked.view.get(path)
+    payload, directory = request.message.members(), request.directory
+    path = f"acme/keys/{jws.thumbprint(request.key)}/{store.directory_hash(directory.name)}"
+    existing_id = await request.view.get(path)
     if existing_id is not None:
-        existing = await account_of(asked.view, existing_id.decode())
+        existing = await account_of(request.view, existing_id.decode())
         assert existing is not None, "the index names what is there"
         if existing.status != store.VALID:
             raise Problem("unauthorized", "the account of this key was deactivated")
-        return _account_response(asked, existing_id.decode(), existing)
+        return _account_response(request, existing_id.decode(), existing)
     if payload.get("onlyReturnExisting"):
         raise Problem("accountDoesNotExist", "no account with this key exists in this directory")
-    binding = await _verify_eab(asked, payload.get("externalAccountBinding"))
+    binding = await _verify_eab(request, payload.get("externalAccountBinding"))
     account = Account(
-        key=asked.key,
+        key=request.key,
         directory=directory.name,
         contact=_contacts(payload.get("contact")),
         binding=binding,
         agreed=bool(payload.get("termsOfServiceAgreed")),
-        used=asked.now,
+        used=request.now,
     )
-    account_id = asked.ctx.random_bytes(16).hex()
+    account_id = request.ctx.random_bytes(16).hex()
     if binding:
-        asked.view.delete(f"acme/eab/{binding}")
-    asked.view.put(path, account_id.encode())
-    records.save(asked.view, f"acme/accounts/{account_id}", account)
-    return _account_response(asked, account_id, account, 201)
+        request.view.delete(f"acme/eab/{binding}")
+    request.view.put(path, account_id.encode())
+    records.save(request.view, f"acme/accounts/{account_id}", account)
+    return _account_response(request, account_id, account, 201)
 
 
-def record_account_use(asked: AcmeRequest) -> None:
+def record_account_use(request: AcmeRequest) -> None:
     """Update the account's last-used time, at most once a day."""
-    if asked.known.used <= asked.now - store.DAY_S:
-        account = msgspec.structs.replace(asked.known, used=asked.now)
-        records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
+    if request.known.used <= request.now - store.DAY_S:
+        account = msgspec.structs.replace(request.known, used=request.now)
+        records.save(request.view, f"acme/accounts/{request.account_id}", account)
 
 
 async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[str, int]:
@@ -78,92 +78,98 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
     return names[-1] if len(names) >= _PAGE else "", removed
 
 
-async def update_account(asked: AcmeRequest) -> AcmeResponse:
+async def update_account(request: AcmeRequest) -> AcmeResponse:
     """Read an account, update its contacts or deactivate it."""
-    if asked.ctx.fields["account"] != asked.account_id:
+    if request.ctx.fields["account"] != request.account_id:
         raise Problem("unauthorized", "the account belongs to another client")
-    account = asked.known
-    if asked.message.payload:
-        payload = asked.message.members()
+    account = request.known
+    if request.message.payload:
+        payload = request.message.members()
         if payload.get("status") == store.DEACTIVATED:
             account = msgspec.structs.replace(account, status=store.DEACTIVATED)
         if "contact" in payload:
             account = msgspec.structs.replace(account, contact=_contacts(payload["contact"]))
-        records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
-    return _account_response(asked, asked.account_id, account)
+        records.save(request.view, f"acme/accounts/{request.account_id}", account)
+    return _account_response(request, request.account_id, account)
 
 
-async def change_key(asked: AcmeRequest) -> AcmeResponse:
+async def change_key(request: AcmeRequest) -> AcmeResponse:
     """Roll over an account's key. The new key must sign the inner JWS (RFC 8555, 7.3.5)."""
-    inner = jws.read(asked.message.members())
+    inner = jws.read(request.message.members())
     key = jws.public_key(inner.header.get("jwk"))
     jws.check(inner, key)
     payload = inner.members()
-    if inner.header.get("url") != asked.message.header["url"] or payload.get("account") != asked.message.header["kid"]:
+    if (
+        inner.header.get("url") != request.message.header["url"]
+        or payload.get("account") != request.message.header["kid"]
+    ):
         raise malformed("the inner JWS has a different url or account than the request")
-    if jws.public_key(payload.get("oldKey")) != asked.key:
+    if jws.public_key(payload.get("oldKey")) != request.key:
         raise malformed("oldKey is not the account's key")
-    directory_hash, account = store.directory_hash(asked.directory.name), msgspec.structs.replace(asked.known, key=key)
+    directory_hash, account = (
+        store.directory_hash(request.directory.name),
+        msgspec.structs.replace(request.known, key=key),
+    )
     path = f"acme/keys/{jws.thumbprint(key)}/{directory_hash}"
-    if (other := await asked.view.get(path)) is not None:
-        body = {**malformed("another account has this key").shown, "status": 409}
-        location = ("Location", asked.url("account", other.decode()))
+    if (other := await request.view.get(path)) is not None:
+        body = {**malformed("another account has this key").to_response, "status": 409}
+        location = ("Location", request.url("account", other.decode()))
         return AcmeResponse(body, 409, (location,), "application/problem+json")
-    asked.view.delete(f"acme/keys/{jws.thumbprint(asked.key)}/{directory_hash}")
-    asked.view.put(path, asked.account_id.encode())
-    records.save(asked.view, f"acme/accounts/{asked.account_id}", account)
-    return _account_response(asked, asked.account_id, account)
+    request.view.delete(f"acme/keys/{jws.thumbprint(request.key)}/{directory_hash}")
+    request.view.put(path, request.account_id.encode())
+    records.save(request.view, f"acme/accounts/{request.account_id}", account)
+    return _account_response(request, request.account_id, account)
 
 
-def _account_response(asked: AcmeRequest, account_id: str, account: Account, status: int = 200) -> AcmeResponse:
+def _account_response(request: AcmeRequest, account_id: str, account: Account, status: int = 200) -> AcmeResponse:
     body = {
         "status": account.status,
         "contact": list(account.contact),
         "termsOfServiceAgreed": account.agreed,
-        "orders": asked.url("orders"),
+        "orders": request.url("orders"),
     }
-    return AcmeResponse(body, status, headers=(("Location", asked.url("account", account_id)),))
+    return AcmeResponse(body, status, headers=(("Location", request.url("account", account_id)),))
 
 
-def _contacts(given: Any) -> tuple[str, ...]:
-    if given is None:
+def _contacts(value: Any) -> tuple[str, ...]:
+    if value is None:
         return ()
-    if not isinstance(given, Sequence) or isinstance(given, str) or len(given) > _CONTACTS_MAX:
+    if not isinstance(value, Sequence) or isinstance(value, str) or len(value) > _CONTACTS_MAX:
         raise malformed(f"contact must be a list of up to {_CONTACTS_MAX} URLs")
-    for contact in given:
+    for contact in value:
         if not isinstance(contact, str) or len(contact.encode(errors="surrogatepass")) > _CONTACT_BYTES_MAX:
             raise Problem("invalidContact", f"each contact must be a URL of up to {_CONTACT_BYTES_MAX} bytes")
         if not contact.startswith("mailto:"):
             raise Problem("unsupportedContact", "each contact must be an email address, such as mailto:ada@example.com")
         if "," in contact or "?" in contact or "@" not in contact or not contact.isprintable():
             raise Problem("invalidContact", "each contact must contain exactly one email address and no header fields")
-    return tuple(given)
+    return tuple(value)
 
 
 # --- external account binding
 
 
-async def _verify_eab(asked: AcmeRequest, given: Any) -> str:
+async def _verify_eab(request: AcmeRequest, value: Any) -> str:
     """Verify a new account's EAB and return the EAB key's id, or "" if there is no binding.
 
     Raise Problem if the binding is invalid, or missing although it is required.
     """
-    if given is None:
-        if asked.directory.config.eab_policy == "not-required":
+    if value is None:
+        if request.directory.config.eab_policy == "not-required":
             return ""
         raise Problem(
             "externalAccountRequired", "an external account binding is required: create an EAB key at acme/new-eab"
         )
-    if not isinstance(given, Mapping):
+    if not isinstance(value, Mapping):
         raise malformed("externalAccountBinding must be a JWS object")
-    message = jws.read(given)
+    message = jws.read(value)
     name = str(message.header.get("kid", ""))
-    binding = await records.find(asked.view, f"acme/eab/{name}", EabKey) if _is_valid_eab_id(name) else None
-    if binding is None or binding.directory != asked.directory.name:
+    binding = await records.find(request.view, f"acme/eab/{name}", EabKey) if _is_valid_eab_id(name) else None
+    if binding is None or binding.directory != request.directory.name:
         raise Problem("unauthorized", "the EAB key is unknown or was already used: create a new one")
     jws.check_mac(message, binding.secret)
-    same = message.header.get("url") == asked.message.header["url"]
-    if not same or jws.public_key(message.members()) != asked.key:
+    same = message.header.get("url") == request.message.header["url"]
+    if not same or jws.public_key(message.members()) != request.key:
         raise Problem("unauthorized", "the external account binding was signed for another key or URL")
     return name
 

@@ -34,48 +34,50 @@ _RETENTION_DAYS = 3
 _PAGE = 100
 
 
-async def read(asked: AcmeRequest) -> AcmeResponse:
+async def read(request: AcmeRequest) -> AcmeResponse:
     """Read or deactivate an authorization."""
-    name, authorization = await _load_own_authorization(asked)
-    if asked.message.payload:
-        if asked.message.members().get("status") != store.DEACTIVATED:
+    name, authorization = await _load_own_authorization(request)
+    if request.message.payload:
+        if request.message.members().get("status") != store.DEACTIVATED:
             raise malformed("the only allowed update of an authorization is deactivation")
         authorization = msgspec.structs.replace(authorization, status=store.DEACTIVATED)
-        records.save(asked.view, store.storage_path("authz", name), authorization)
+        records.save(request.view, store.storage_path("authz", name), authorization)
     status = authorization.status
-    if status == store.PENDING and authorization.expires <= asked.now:
+    if status == store.PENDING and authorization.expires <= request.now:
         status = store.INVALID
     body: dict[str, Any] = {
         "identifier": {"type": authorization.kind, "value": authorization.value},
         "status": store.PENDING if status == store.PROCESSING else status,
         "expires": _time(authorization.expires),
-        "challenges": [_challenge_to_response(asked, name, authorization, kind) for kind in authorization.tokens],
+        "challenges": [_challenge_to_response(request, name, authorization, kind) for kind in authorization.tokens],
     }
     if authorization.wildcard:
         body["wildcard"] = True
     return AcmeResponse(body, headers=(("Retry-After", "1"),) if status == store.PROCESSING else ())
 
 
-async def respond(asked: AcmeRequest) -> AcmeResponse:
+async def respond(request: AcmeRequest) -> AcmeResponse:
     """Start validating a challenge, or only return its status for a POST-as-GET request."""
-    name, authorization = await _load_own_authorization(asked)
-    kind = asked.ctx.fields["challenge"]
+    name, authorization = await _load_own_authorization(request)
+    kind = request.ctx.fields["challenge"]
     if kind not in authorization.tokens:
         raise malformed("the authorization has no challenge of this type")
-    abandoned = authorization.status == store.PROCESSING and authorization.since < asked.now - ABANDONED_AFTER_S
+    abandoned = authorization.status == store.PROCESSING and authorization.since < request.now - ABANDONED_AFTER_S
     act = None
-    if asked.message.payload and (authorization.status == store.PENDING or abandoned):
-        if authorization.expires <= asked.now:
+    if request.message.payload and (authorization.status == store.PENDING or abandoned):
+        if authorization.expires <= request.now:
             raise malformed("the authorization has expired: create a new order")
         # The role limits the hosts that a node contacts, and it may have changed since the order was created.
         value = f"*.{authorization.value}" if authorization.wildcard else authorization.value
-        orders.check_names(asked.directory.role, ((authorization.kind, value),))
-        authorization = msgspec.structs.replace(authorization, status=store.PROCESSING, challenge=kind, since=asked.now)
-        records.save(asked.view, store.storage_path("authz", name), authorization)
-        asked.view.put(f"acme/checks/{name}", b"1")
-        act = _validation_action(name, _challenge(authorization, asked.key, asked.directory.config))
-    up = f'<{asked.url("authorization", name)}>;rel="up"'
-    return AcmeResponse(_challenge_to_response(asked, name, authorization, kind), headers=(("Link", up),), act=act)
+        orders.check_names(request.directory.role, ((authorization.kind, value),))
+        authorization = msgspec.structs.replace(
+            authorization, status=store.PROCESSING, challenge=kind, since=request.now
+        )
+        records.save(request.view, store.storage_path("authz", name), authorization)
+        request.view.put(f"acme/checks/{name}", b"1")
+        act = _validation_action(name, _challenge(authorization, request.key, request.directory.config))
+    up = f'<{request.url("authorization", name)}>;rel="up"'
+    return AcmeResponse(_challenge_to_response(request, name, authorization, kind), headers=(("Link", up),), act=act)
 
 
 def _validation_action(name: str, challenge: Challenge) -> Act:
@@ -112,7 +114,7 @@ async def _record_result(view: StorageView, name: str, problem: Problem | None) 
     authorization = await records.find(view, path, Authorization)
     if authorization is None or authorization.status != store.PROCESSING:
         return
-    status, document = (store.VALID, None) if problem is None else (store.INVALID, problem.shown)
+    status, document = (store.VALID, None) if problem is None else (store.INVALID, problem.to_response)
     records.save(view, path, msgspec.structs.replace(authorization, status=status, problem=document))
 
 
@@ -128,19 +130,19 @@ def _challenge(authorization: Authorization, key: str, config: store.Config) -> 
     )
 
 
-async def _load_own_authorization(asked: AcmeRequest) -> tuple[str, Authorization]:
-    name = asked.ctx.fields["authorization"]
-    authorization = await store.load(asked.view, "authz", name, Authorization)
-    if authorization.account != asked.account_id:
+async def _load_own_authorization(request: AcmeRequest) -> tuple[str, Authorization]:
+    name = request.ctx.fields["authorization"]
+    authorization = await store.load(request.view, "authz", name, Authorization)
+    if authorization.account != request.account_id:
         raise Problem("unauthorized", "the authorization belongs to another account")
     return name, authorization
 
 
-def _challenge_to_response(asked: AcmeRequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
+def _challenge_to_response(request: AcmeRequest, name: str, authorization: Authorization, kind: str) -> dict[str, Any]:
     tried = authorization.challenge == kind
     body: dict[str, Any] = {
         "type": kind,
-        "url": asked.url("challenge", name, kind),
+        "url": request.url("challenge", name, kind),
         "token": authorization.tokens[kind],
         "status": authorization.status if tried else store.PENDING,
     }

@@ -151,26 +151,26 @@ def signed_handler(serve: AcmeHandler, *, jwk: bool = False, kid: bool = True) -
         directory = None
         try:
             directory = await directory_of(ctx, view)
-            asked = await _verify_request(ctx, view, directory, jwk=jwk, kid=kid)
-            await nonces.use(ctx, view, asked.message.header.get("nonce"))
-            answer = await serve(asked)
+            request = await _verify_request(ctx, view, directory, jwk=jwk, kid=kid)
+            await nonces.use(ctx, view, request.message.header.get("nonce"))
+            response = await serve(request)
         except Problem as problem:
-            answer = AcmeResponse(problem.shown, problem.status, content_type="application/problem+json")
-        return await to_http_response(ctx, view, directory, answer)
+            response = AcmeResponse(problem.to_response, problem.status, content_type="application/problem+json")
+        return await to_http_response(ctx, view, directory, response)
 
     return handler
 
 
 async def to_http_response(
-    ctx: HandlerContext, view: StorageView, directory: Directory | None, answer: AcmeResponse
+    ctx: HandlerContext, view: StorageView, directory: Directory | None, response: AcmeResponse
 ) -> Response:
     """Build the HTTP response, adding a new Replay-Nonce and a link to the directory."""
-    headers = [*answer.headers, ("Replay-Nonce", await nonces.new(ctx, view))]
+    headers = [*response.headers, ("Replay-Nonce", await nonces.new(ctx, view))]
     if directory is not None:
         headers.append(("Link", f'<{directory.url}/directory>;rel="index"'))
-    body = answer.body if isinstance(answer.body, bytes) else json.dumps(answer.body).encode()
-    raw = RawBody(content_type=answer.content_type, body=body, status=answer.status, headers=tuple(headers))
-    return Response(raw=raw, act=answer.act)
+    body = response.body if isinstance(response.body, bytes) else json.dumps(response.body).encode()
+    raw = RawBody(content_type=response.content_type, body=body, status=response.status, headers=tuple(headers))
+    return Response(raw=raw, act=response.act)
 
 
 async def _verify_request(

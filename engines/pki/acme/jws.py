@@ -70,12 +70,12 @@ def read(message: Mapping[str, Any]) -> Jws:
     )
 
 
-def public_key(given: Any) -> str:
+def public_key(value: Any) -> str:
     """Return a JWK's public members as canonical JSON. Raise Problem if the key is invalid or unsupported."""
-    names = _MEMBERS.get(str(given.get("kty"))) if isinstance(given, dict) else None
-    if names is None or not all(isinstance(given.get(name), str) for name in names):
+    names = _MEMBERS.get(str(value.get("kty"))) if isinstance(value, dict) else None
+    if names is None or not all(isinstance(value.get(name), str) for name in names):
         raise Problem("badPublicKey", "the key must be RSA, EC or Ed25519")
-    key = json.dumps({name: given[name] for name in names}, separators=(",", ":"))
+    key = json.dumps({name: value[name] for name in names}, separators=(",", ":"))
     parsed = _load_jwk(key)
     if isinstance(parsed, rsa.RSAPublicKey) and not 2048 <= parsed.key_size <= 8192:
         raise Problem("badPublicKey", "an RSA key must have 2048 to 8192 bits")

@@ -14,10 +14,10 @@ async def texts(name: str, server: str, within_s: float) -> list[str]:
     server: the DNS server as "address:port", or empty for the system's resolver.
     """
     try:
-        answer = await _resolver(server, within_s).resolve(name, "TXT")
+        response = await _resolver(server, within_s).resolve(name, "TXT")
     except dns.exception.DNSException as error:
         raise Problem("dns", f"the TXT record of _acme-challenge cannot be resolved ({type(error).__name__})") from None
-    return [b"".join(record.strings).decode("latin-1") for record in answer]
+    return [b"".join(record.strings).decode("latin-1") for record in response]
 
 
 async def addresses(host: str, server: str, within_s: float) -> list[str]:

@@ -41,57 +41,57 @@ _BY_HTTP, _BY_DNS = ("http-01",), ("dns-01",)
 _PEM_CHAIN = "application/pem-certificate-chain"
 
 
-async def new_order(asked: AcmeRequest) -> AcmeResponse:
+async def new_order(request: AcmeRequest) -> AcmeResponse:
     """Create an order, with a pending authorization for each identifier."""
-    payload = asked.message.members()
+    payload = request.message.members()
     if payload.get("notBefore"):
         raise malformed("notBefore is not supported: certificates are valid immediately")
     identifiers = _identifiers(payload.get("identifiers"))
-    check_names(asked.directory.role, identifiers)
-    folder = f"acme/of/{asked.account_id}"
-    if len(await asked.view.list(folder, limit=ORDERS_MAX)) >= ORDERS_MAX:
+    check_names(request.directory.role, identifiers)
+    folder = f"acme/of/{request.account_id}"
+    if len(await request.view.list(folder, limit=ORDERS_MAX)) >= ORDERS_MAX:
         raise Problem(
             "rateLimited", f"the account has created {ORDERS_MAX} orders in the last few days: retry in a day"
         )
-    not_after = _validate_not_after(asked, payload.get("notAfter"))
-    accounts.record_account_use(asked)
-    expires, authorizations = asked.now + ORDER_TTL_S, []
+    not_after = _validate_not_after(request, payload.get("notAfter"))
+    accounts.record_account_use(request)
+    expires, authorizations = request.now + ORDER_TTL_S, []
     for kind, value in identifiers:
         wildcard = value.startswith("*.")
         challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS)
         authorization = Authorization(
-            account=asked.account_id,
+            account=request.account_id,
             kind=kind,
             value=value.removeprefix("*."),
             wildcard=wildcard,
             expires=expires,
-            directory=asked.directory.name,
-            tokens={challenge: jws.encode_base64url(asked.ctx.random_bytes(32)) for challenge in challenges},
+            directory=request.directory.name,
+            tokens={challenge: jws.encode_base64url(request.ctx.random_bytes(32)) for challenge in challenges},
         )
-        authorizations.append(store.new_id(asked.ctx))
-        records.save(asked.view, store.storage_path("authz", authorizations[-1]), authorization)
+        authorizations.append(store.new_id(request.ctx))
+        records.save(request.view, store.storage_path("authz", authorizations[-1]), authorization)
     order = Order(
-        account=asked.account_id,
+        account=request.account_id,
         identifiers=identifiers,
         authorizations=tuple(authorizations),
         expires=expires,
         not_after=not_after,
     )
-    order_id = store.new_id(asked.ctx)
-    records.save(asked.view, store.storage_path("orders", order_id), order)
-    asked.view.put(f"{folder}/{order_id}", b"1")
-    return await _order_response(asked, order_id, order, 201)
+    order_id = store.new_id(request.ctx)
+    records.save(request.view, store.storage_path("orders", order_id), order)
+    request.view.put(f"{folder}/{order_id}", b"1")
+    return await _order_response(request, order_id, order, 201)
 
 
-async def read(asked: AcmeRequest) -> AcmeResponse:
+async def read(request: AcmeRequest) -> AcmeResponse:
     """Return an order and its status."""
-    return await _order_response(asked, *await _load_own_order(asked))
+    return await _order_response(request, *await _load_own_order(request))
 
 
-async def list_orders(asked: AcmeRequest) -> AcmeResponse:
+async def list_orders(request: AcmeRequest) -> AcmeResponse:
     """List the URLs of the account's orders."""
-    order_ids = await asked.view.list(f"acme/of/{asked.account_id}", limit=ORDERS_MAX)
-    return AcmeResponse({"orders": [asked.url("order", order_id) for order_id in sorted(order_ids)]})
+    order_ids = await request.view.list(f"acme/of/{request.account_id}", limit=ORDERS_MAX)
+    return AcmeResponse({"orders": [request.url("order", order_id) for order_id in sorted(order_ids)]})
 
 
 async def finalize(asked: AcmeRequest) -> AcmeResponse:
@@ -140,9 +140,9 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
     return await _order_response(asked, order_id, order)
 
 
-async def certificate(asked: AcmeRequest) -> AcmeResponse:
+async def certificate(request: AcmeRequest) -> AcmeResponse:
     """Return an order's certificate chain in PEM."""
-    _, order = await _load_own_order(asked)
+    _, order = await _load_own_order(request)
     if not order.certificate:
         raise Problem("orderNotReady", "the order has no certificate yet: finalize it first")
     return AcmeResponse(order.certificate.encode(), content_type=_PEM_CHAIN)
@@ -158,35 +158,35 @@ def check_names(role: Role, identifiers: tuple[tuple[str, str], ...]) -> None:
         raise Problem("rejectedIdentifier", error.message) from None
 
 
-async def _load_own_order(asked: AcmeRequest) -> tuple[str, Order]:
-    order_id = asked.ctx.fields["order"]
-    order = await store.load(asked.view, "orders", order_id, Order)
-    if order.account != asked.account_id:
+async def _load_own_order(request: AcmeRequest) -> tuple[str, Order]:
+    order_id = request.ctx.fields["order"]
+    order = await store.load(request.view, "orders", order_id, Order)
+    if order.account != request.account_id:
         raise Problem("unauthorized", "the order belongs to another account")
     return order_id, order
 
 
-async def _status(asked: AcmeRequest, order: Order) -> tuple[str, Mapping[str, Any] | None]:
+async def _status(request: AcmeRequest, order: Order) -> tuple[str, Mapping[str, Any] | None]:
     """Return an order's status, derived from its authorizations, and the problem that invalidated it, if any."""
     if order.certificate:
         return store.VALID, None
-    if order.expires <= asked.now:
-        return store.INVALID, malformed("the order has expired: create a new order").shown
-    authorizations = [await store.load(asked.view, "authz", authz, Authorization) for authz in order.authorizations]
+    if order.expires <= request.now:
+        return store.INVALID, malformed("the order has expired: create a new order").to_response
+    authorizations = [await store.load(request.view, "authz", authz, Authorization) for authz in order.authorizations]
     for authz in authorizations:
         if authz.status in (store.INVALID, store.DEACTIVATED):
             return store.INVALID, authz.problem
     return store.READY if all(authz.status == store.VALID for authz in authorizations) else store.PENDING, None
 
 
-async def _order_response(asked: AcmeRequest, order_id: str, order: Order, status: int = 200) -> AcmeResponse:
-    url = asked.url("order", order_id)
-    state, problem = await _status(asked, order)
+async def _order_response(request: AcmeRequest, order_id: str, order: Order, status: int = 200) -> AcmeResponse:
+    url = request.url("order", order_id)
+    state, problem = await _status(request, order)
     body: dict[str, Any] = {
         "status": state,
         "expires": rfc3339(datetime.fromtimestamp(order.expires, UTC)),
         "identifiers": [{"type": kind, "value": value} for kind, value in order.identifiers],
-        "authorizations": [asked.url("authorization", authz_id) for authz_id in order.authorizations],
+        "authorizations": [request.url("authorization", authz_id) for authz_id in order.authorizations],
         "finalize": f"{url}/finalize",
     }
     if order.not_after:
@@ -198,10 +198,10 @@ async def _order_response(asked: AcmeRequest, order_id: str, order: Order, statu
     return AcmeResponse(body, status, headers=(("Location", url),))
 
 
-def _identifiers(given: Any) -> tuple[tuple[str, str], ...]:
-    if not isinstance(given, list) or not 0 < len(given) <= IDENTIFIERS_MAX:
+def _identifiers(value: Any) -> tuple[tuple[str, str], ...]:
+    if not isinstance(value, list) or not 0 < len(value) <= IDENTIFIERS_MAX:
         raise malformed(f"identifiers must be a list of 1 to {IDENTIFIERS_MAX} items")
-    return tuple(dict.fromkeys(map(_identifier, given)))
+    return tuple(dict.fromkeys(map(_identifier, value)))
 
 
 def _identifier(given: Any) -> tuple[str, str]:
@@ -253,12 +253,12 @@ def _check_csr_names(request: x509.CertificateSigningRequest, order: Order) -> s
     return common_name
 
 
-def _validate_not_after(asked: AcmeRequest, text: Any) -> str:
+def _validate_not_after(request: AcmeRequest, text: Any) -> str:
     """Validate an order's notAfter and return it, or "" if it is not set."""
     if not text:
         return ""
     try:
-        if signing.read_time(text if isinstance(text, str) else "") <= asked.now:
+        if signing.read_time(text if isinstance(text, str) else "") <= request.now:
             raise malformed("notAfter is in the past")
     except InvalidArgument as error:
         raise malformed(error.message.replace("not_after", "notAfter")) from None

@@ -27,7 +27,7 @@ class Problem(Exception):
         return _STATUS.get(self.kind, 400)
 
     @property
-    def shown(self) -> dict[str, Any]:
+    def to_response(self) -> dict[str, Any]:
         """The problem document for the response body."""
         return {"type": f"urn:ietf:params:acme:error:{self.kind}", "detail": self.detail, "status": self.status}
 

@@ -16,25 +16,25 @@ _REASONS = (0, 1, 2, 3, 4, 5, 6, 8, 9, 10)
 """The reason codes of RFC 5280. They are accepted, but not included in CRLs."""
 
 
-async def revoke(asked: AcmeRequest) -> AcmeResponse:
+async def revoke(request: AcmeRequest) -> AcmeResponse:
     """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
-    payload = asked.message.members()
+    payload = request.message.members()
     der = jws.decode_base64url(payload.get("certificate"), "certificate")
     if payload.get("reason", 0) not in _REASONS:
         raise Problem("badRevocationReason", "reason is not a revocation reason of RFC 5280")
     try:
         certificate = x509.load_der_x509_certificate(der)
-        serial, record = await revoking.find_certificate(asked.view, forms.pem(der))
+        serial, record = await revoking.find_certificate(request.view, forms.pem(der))
         if record.certificate != der:  # a different certificate with the same serial number
             raise InvalidArgument("another certificate")
     except (*forms.PARSE_ERRORS, InvalidArgument, FailedPrecondition):
         raise malformed(
             "the certificate cannot be parsed, or is not a leaf certificate that this mount issued"
         ) from None
-    if asked.account is None:
-        allowed = jws.der_of(asked.key) == keys.public_der(certificate.public_key())
+    if request.account is None:
+        allowed = jws.der_of(request.key) == keys.public_der(certificate.public_key())
     else:
-        allowed = bool(record.account) and record.account == asked.account_id
+        allowed = bool(record.account) and record.account == request.account_id
     if not allowed:
         raise Problem(
             "unauthorized",
@@ -42,6 +42,6 @@ async def revoke(asked: AcmeRequest) -> AcmeResponse:
         )
     if record.revoked:
         raise Problem("alreadyRevoked", "the certificate is already revoked")
-    if record.expires > asked.now:
-        await revoking.record_revocation(asked.view, serial, record, asked.ctx.now)
+    if record.expires > request.now:
+        await revoking.record_revocation(request.view, serial, record, request.ctx.now)
     return AcmeResponse(b"")

@@ -139,7 +139,7 @@ def version_to_response(name: str, managed: ManagedCertificate, number: int, rul
         "renewal_time": _time(managed.due if managed.deleted is None else None),
         "renewal_role": managed.role,
         "renewal_error": managed.failed,
-        **rules.shown(),
+        **rules.to_response(),
     }
     if managed.deleted is not None:
         body |= {"deleted_time": _time(managed.deleted), "purge_time": _time(managed.purged)}

@@ -102,7 +102,7 @@ async def import_version(
     label, retention = label_of(managed.id), await rules(view)
 
     async def work(which: bytes) -> None:
-        await hsm.bring(label, which, kind_of(version), private)
+        await hsm.import_key(label, which, kind_of(version), private)
 
     async def finish(
         view: StorageView,  # noqa: ARG001

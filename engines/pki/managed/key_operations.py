@@ -110,7 +110,7 @@ def _key_to_response(name: str, managed: ManagedCertificate, number: int, held: 
         "exportable": managed.policy.exportable and version.exportable,
         "hsm": bool(version.hsm),
         "managed": True,
-        **held.shown(),
+        **held.to_response(),
     }
 
 

@@ -68,7 +68,7 @@ class World:
             asked_at, version, generation = self.asking.pop(path)
             key = Key("secret", path, 0)
             if self.entries.keep(key, KvSecret(version, None, data={}), asked_at, generation):
-                self.coverage.kept(key, self.now)
+                self.coverage.on_cached(key, self.now)
 
     def gather(self) -> None:
         while (lane := self.coverage.begin()) is not None:

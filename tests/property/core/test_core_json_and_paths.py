@@ -144,17 +144,17 @@ def test_requests_have_one_fingerprint_exactly_when_they_ask_the_same(
 @settings(deadline=None)
 @given(OBJECTS)
 def test_audit_hashes_every_string_and_number(data: dict[str, Any]) -> None:
-    def check(given_: Any, shown: Any) -> None:
+    def check(given_: Any, presented: Any) -> None:
         if isinstance(given_, dict):
-            assert given_.keys() == shown.keys()
+            assert given_.keys() == presented.keys()
             for name, item in given_.items():
-                check(item, shown[name])
+                check(item, presented[name])
         elif isinstance(given_, list):
-            for item, other in zip(given_, shown, strict=True):
+            for item, other in zip(given_, presented, strict=True):
                 check(item, other)
         elif given_ is None or isinstance(given_, bool):
-            assert shown is given_
+            assert presented is given_
         else:
-            assert shown == "" if given_ == "" else shown.startswith("hmac-sha256:")
+            assert presented == "" if given_ == "" else presented.startswith("hmac-sha256:")
 
     check(data, Hasher(bytes(32)).scrub(data))

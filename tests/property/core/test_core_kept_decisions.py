@@ -107,7 +107,7 @@ class Life:
         """As an audit device: keeps what both nodes have to say."""
         line = entry_of(entry)
         said = line.request_id, line.type, line.time, line.operation, line.path, line.namespace_path, line.error
-        policies = json.loads(bytes(line.asker.json))["policies"]
+        policies = json.loads(bytes(line.caller.json))["policies"]
         self.lines.append((*said, line.warnings, line.remote_address, sorted(line.data or {}), policies))
 
     async def begin(self, policies: list[Rules]) -> None:

@@ -40,7 +40,7 @@ class TalliesMachine(RuleBasedStateMachine):
         super().__init__()
         self.tallies = LeaseCounts()
         self.stored: dict[int, QuotaTarget] = {}
-        self.under_way: list[Asked] = []
+        self.in_flight: list[Asked] = []
         self.counting: list[Counting] = []
         self.before_the_quota = 0
 
@@ -57,13 +57,13 @@ class TalliesMachine(RuleBasedStateMachine):
             return
         else:
             assert self.tallies.take(reservation, [(place, MOST[place])]) is None  # evaluated again, it takes no second
-        self.under_way.append(Asked(reservation, place))
+        self.in_flight.append(Asked(reservation, place))
 
     @rule(data=st.data(), number=st.integers(0, 1000), happens=st.booleans())
     def finish(self, data: st.DataObject, number: int, *, happens: bool) -> None:
-        if not self.under_way or number in self.stored:
+        if not self.in_flight or number in self.stored:
             return
-        asked = self.under_way.pop(data.draw(st.integers(0, len(self.under_way) - 1)))
+        asked = self.in_flight.pop(data.draw(st.integers(0, len(self.in_flight) - 1)))
         if happens:
             self.stored[number] = asked.place
         self.tallies.ended(asked.reservation, given=happens)
@@ -74,9 +74,9 @@ class TalliesMachine(RuleBasedStateMachine):
             del self.stored[data.draw(st.sampled_from(sorted(self.stored)))]
 
     @rule(place=st.sampled_from([ALL, DB]))
-    def begin(self, place: QuotaTarget) -> None:
-        if all(counting.place != place for counting in self.counting):
-            self.counting.append(Counting(place, self.tallies.begin(place)))
+    def begin(self, target: QuotaTarget) -> None:
+        if all(counting.place != target for counting in self.counting):
+            self.counting.append(Counting(target, self.tallies.begin(target)))
 
     @rule(data=st.data(), to=st.integers(0, 1001))
     def go_on(self, data: st.DataObject, to: int) -> None:
@@ -98,7 +98,7 @@ class TalliesMachine(RuleBasedStateMachine):
             return
         for place, most in MOST.items():
             living = sum(stored == place for stored in self.stored.values())
-            to_come = sum(asked.place == place for asked in self.under_way)
+            to_come = sum(asked.place == place for asked in self.in_flight)
             self.tallies.finish(self.tallies.begin(place), living, again_at_s=0.0)
             path = next(path for path, of in PATHS.items() if of == place)
             reservation = LeaseReservation(path)
@@ -114,7 +114,7 @@ class TalliesMachine(RuleBasedStateMachine):
     def never_more_live_than_may(self) -> None:
         for place, most in MOST.items():
             living = sum(stored == place for stored in self.stored.values())
-            to_come = sum(asked.place == place for asked in self.under_way)
+            to_come = sum(asked.place == place for asked in self.in_flight)
             assert living + to_come <= most + self.before_the_quota
 
 

@@ -149,7 +149,7 @@ def test_what_is_said_to_hold_for_a_whole_folder_does(listed: list[str], path: s
     trie: Trie[None] = Trie()
     for pattern in listed:
         trie.add(pattern, None)
-    if trie.same_beside(path):
+    if trie.same_for_siblings(path):
         other = path[: path.rfind("/") + 1] + name
         assert trie.exact(path) == trie.exact(other) == None  # noqa: E711 - both are compared
         assert sorted(trie.matches(path)) == sorted(trie.matches(other))
@@ -159,7 +159,7 @@ def test_a_rule_for_a_folder_holds_for_the_whole_of_it_and_one_for_a_name_does_n
     trie: Trie[None] = Trie()
     for pattern in ("a/*", "a/+/c/*", "a/b/c/d", "e/f*"):
         trie.add(pattern, None)
-    assert [trie.same_beside(path) for path in ("a/b", "a/b/c", "a/b/c/x", "a/x/c/d", "e/x")] == [
+    assert [trie.same_for_siblings(path) for path in ("a/b", "a/b/c", "a/b/c/x", "a/x/c/d", "e/x")] == [
         True, True, False, True, False,
     ]  # fmt: skip
 

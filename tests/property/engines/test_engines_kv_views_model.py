@@ -112,7 +112,7 @@ class ViewsMachine(RuleBasedStateMachine):
         place = VaultHost("https://vault.test", "https://test")
         query = {"api-version": "7.6"}
         body = msgspec.json.encode(members)
-        asked = AzureRequest(method=method, path=path, query=query, place=place, token="", body=body)
+        asked = AzureRequest(method=method, path=path, query=query, vault_host=place, token="", body=body)
         serve = azure_secrets.serve_deleted if path[0] == "deletedsecrets" else azure_secrets.serve
         answer = self.loop.run_until_complete(serve(Vault(self.node.core.handle, self.call, asked, AzureConfig())))
         return answer.body

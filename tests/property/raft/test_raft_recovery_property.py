@@ -31,7 +31,7 @@ class History:
     def __post_init__(self) -> None:
         for name in self.names:
             journal = Journal(MemoryStore(), initial=membership.initial(members(self.names)))
-            journal.vouch()
+            journal.mark_log_complete()
             journal.note_founded()
             self.journals[name], self.knows[name] = journal, 1
 
@@ -132,7 +132,7 @@ def test_the_chosen_log_holds_all_that_was_committed_and_survived(history: Histo
     assert {entry.digest for entry in history.committed[: made.committed]} <= kept
     if not made.may_lose:
         assert committed <= kept
-    for standing in made.standings:
+    for standing in made.comparisons:
         log = history.journals[standing.survivor.node_id]
         own = {log.entry(index).digest for index in range(1, log.last_index + 1)}
         assert standing.shared_to is not None

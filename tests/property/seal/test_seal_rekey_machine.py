@@ -79,20 +79,20 @@ class RekeyMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.threshold)
     @rule(data=st.data())
     def give_a_share_in_force(self, data: st.DataObject) -> None:
-        self.give(data.draw(st.sampled_from(self.sets[self.current])))
+        self.submit_share(data.draw(st.sampled_from(self.sets[self.current])))
 
     @precondition(lambda self: self.threshold and len(self.sets) > 1)
     @rule(data=st.data())
     def give_a_share_of_another_set(self, data: st.DataObject) -> None:
         other = data.draw(st.sampled_from(sorted(set(self.sets) - {self.current})))
-        self.give(data.draw(st.sampled_from(self.sets[other])), foreign=True)
+        self.submit_share(data.draw(st.sampled_from(self.sets[other])), foreign=True)
 
-    def give(self, text: str, *, foreign: bool = False) -> None:
+    def submit_share(self, text: str, *, foreign: bool = False) -> None:
         nonce = self.runner.run(self.rekey.status()).nonce
         share = decode(text)
         last = not foreign and len(self.given | {share.x}) == self.needed()
         try:
-            outcome = self.survives(lambda: self.rekey.give(nonce, text))
+            outcome = self.survives(lambda: self.rekey.submit_share(nonce, text))
         except FailedPrecondition:  # ShareRejected is one
             assert self.waiting or foreign or share.x in self.given
             return
@@ -120,7 +120,7 @@ class RekeyMachine(RuleBasedStateMachine):
             if not self.threshold:
                 self.begin_with(3, 2)
             elif not self.waiting:
-                self.give(next(t for t in self.sets[self.current] if decode(t).x not in self.given))
+                self.submit_share(next(t for t in self.sets[self.current] if decode(t).x not in self.given))
             elif self.waiting in self.sets:
                 self.verify(next(t for t in self.sets[self.waiting] if decode(t).x not in self.verified))
 
@@ -177,7 +177,7 @@ class RekeyMachine(RuleBasedStateMachine):
     @rule()
     def a_nonce_of_another_ceremony_is_refused(self) -> None:
         text = self.sets[self.current][0]
-        for give in (self.rekey.give, self.rekey.verify):
+        for give in (self.rekey.submit_share, self.rekey.verify):
             try:
                 self.runner.run(give("0" * 32, text))
                 raise AssertionError("taken under a wrong nonce")

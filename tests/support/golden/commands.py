@@ -66,7 +66,7 @@ class Scene(LinkCommands, ClientCommands):
             journal.append(follow(journal.last, term=int(term), cluster_time_ms=0, kind=Kind.BATCHES, payload=payload))
         self.stage.promises.broken |= "other" in given
         journal.setCurrentTerm(int(given.get("term", journal.last.term)), given.get("vote"))
-        journal.vouch()
+        journal.mark_log_complete()
         journal.note_founded()
         journal.sync()
 

@@ -240,7 +240,7 @@ class Stage:
                 self.prepare_disk(node_id)
                 if not fresh:
                     journal = Journal(self.disks[node_id], initial=membership.initial(members("".join(node_ids))))
-                    journal.vouch()
+                    journal.mark_log_complete()
                     journal.note_founded()
                     journal.sync()
         for node_id in node_ids:

@@ -291,7 +291,7 @@ def proxy(
 
 
 @pytest.mark.parametrize(
-    ("lends", "headers", "token"),
+    ("token_mode", "headers", "token"),
     [
         (AutoAuthTokenMode.NEVER, {}, ""),
         (AutoAuthTokenMode.NEVER, {"X_Vault_Token": "mine"}, "mine"),
@@ -302,18 +302,20 @@ def proxy(
     ],
 )
 def test_the_agents_token_is_lent_as_configured(
-    tmp_path: Path, node: Node, lends: AutoAuthTokenMode, headers: dict[str, str], token: str
+    tmp_path: Path, node: Node, token_mode: AutoAuthTokenMode, headers: dict[str, str], token: str
 ) -> None:
-    with proxy(tmp_path, node.address, lends=lends) as ask:
+    with proxy(tmp_path, node.address, token_mode=token_mode) as ask:
         assert ask(**headers)[0] == 200
     assert node.asked[0].token == token
     bearer = [value for name, value in node.asked[0].headers if name == "Authorization"]
-    assert bearer == (["Bearer mine"] if "Authorization" in headers and lends is not AutoAuthTokenMode.ALWAYS else [])
+    assert bearer == (
+        ["Bearer mine"] if "Authorization" in headers and token_mode is not AutoAuthTokenMode.ALWAYS else []
+    )
 
 
 def test_who_uses_the_agents_token_is_not_shown_it(tmp_path: Path, node: Node) -> None:
     node.responses = [answer(data={"id": "own", "accessor": "a", "ttl": 5}), answer(data={"id": "mine"})]
-    with proxy(tmp_path, node.address, lends=AutoAuthTokenMode.MISSING) as ask:
+    with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING) as ask:
         assert json.loads(ask("/v1/auth/token/lookup-self")[1]) == {"data": {"ttl": 5}}
         assert json.loads(ask("/v1/auth/token/lookup-self", X_Vault_Token="mine")[1]) == {"data": {"id": "mine"}}
 
@@ -324,7 +326,7 @@ def test_a_token_that_has_ended_is_reported_to_the_agent(tmp_path: Path, node: N
         ProxyResponse(403, JSON, b'{"errors":["permission denied"]}'),
         ProxyResponse(403, JSON, b'{"errors":["permission denied: invalid token"]}'),
     ]
-    with proxy(tmp_path, node.address, lends=AutoAuthTokenMode.MISSING, ended=lambda: reported.append(1)) as ask:
+    with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING, ended=lambda: reported.append(1)) as ask:
         assert (ask()[0], reported) == (403, [])
         assert (ask(X_Vault_Token="mine")[0], reported) == (403, [])
         assert (ask()[0], reported) == (403, [1])
@@ -388,7 +390,7 @@ def test_the_agent_answers_for_itself(tmp_path: Path, node: Node) -> None:
     with proxy(
         tmp_path,
         node.address,
-        lends=AutoAuthTokenMode.MISSING,
+        token_mode=AutoAuthTokenMode.MISSING,
         keeps=True,
         quits=True,
         ended=lambda: reported.append(1),
@@ -493,7 +495,7 @@ def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
 
 
 @pytest.mark.parametrize(
-    ("host", "client_ca_file", "lends", "warns"),
+    ("host", "client_ca_file", "token_mode", "warns"),
     [("0.0.0.0", "", AutoAuthTokenMode.MISSING, True), ("0.0.0.0", "ca.pem", AutoAuthTokenMode.MISSING, False),
      ("0.0.0.0", "", AutoAuthTokenMode.NEVER, False), ("127.0.0.1", "", AutoAuthTokenMode.MISSING, False)],
 )  # fmt: skip
@@ -502,11 +504,13 @@ def test_rights_that_others_get_are_warned_of(
     caplog: pytest.LogCaptureFixture,
     host: str,
     client_ca_file: str,
-    lends: AutoAuthTokenMode,
+    token_mode: AutoAuthTokenMode,
     *,
     warns: bool,
 ) -> None:
     monkeypatch.setattr(proxying, "Listener", mock.Mock())  # nothing listens
     at = ListenerSettings(host, 1, tls=ServerTls("c", "k", client_ca_file))
-    proxying.Proxy(ProxySettings([at], lends=lends), ClientConfig(), own=str, ended=lambda: None, quits=lambda: None)
+    proxying.Proxy(
+        ProxySettings([at], token_mode=token_mode), ClientConfig(), own=str, ended=lambda: None, quits=lambda: None
+    )
     assert any("can use the agent's token" in record.getMessage() for record in caplog.records) is warns

@@ -135,13 +135,13 @@ listener "tcp" { address = "[::1]:8101" tls_disable = true role = "metrics_only"
 
 def test_listeners_are_those_of_vaults_agent() -> None:
     proxy = read(LISTENS % ('when_inconsistent = "retry"', 'use_auto_auth_token = "force"')).proxy
-    assert (proxy.lends, proxy.keeps) == (AutoAuthTokenMode.ALWAYS, True)
+    assert (proxy.token_mode, proxy.keeps) == (AutoAuthTokenMode.ALWAYS, True)
     port, secured, path, shown = proxy.listeners
     assert (str(port), port.tls, port.quits, port.metrics_only) == ("localhost:8100", None, True, False)
     assert secured.tls == ServerTls("c", "k", "a", minimum="tls13")
     assert (str(path), path.mode, path.needs_header) == ("/run/agent.sock", 0o660, True)
     assert (str(shown), shown.metrics_only) == ("[::1]:8101", True)
-    assert read(LISTENS % ("use_auto_auth_token = true", "")).proxy.lends is AutoAuthTokenMode.MISSING
+    assert read(LISTENS % ("use_auto_auth_token = true", "")).proxy.token_mode is AutoAuthTokenMode.MISSING
     tcp = {"address": "127.0.0.1:1", "tls_disable": True}
     for listener in ({"tcp": tcp}, [{"tcp": tcp}], {"type": "tcp", **tcp}):
         assert str(read(json.dumps({"listener": listener})).proxy.listeners[0]) == "127.0.0.1:1"

@@ -19,7 +19,7 @@ class Echo:
     """A connection whose answers a test decides, in the order of the requests. An answer of None: it is lost."""
 
     def __init__(self, answer: Callable[[int], WireResponse | None]) -> None:
-        self.at_once_max = 100
+        self.concurrency_max = 100
         self.sent = 0
         self._answer = answer
         self._waiting: list[int] = []
@@ -114,7 +114,7 @@ def test_in_an_open_loop_latency_counts_from_when_a_request_was_due(connect: Con
         return RIGHT
 
     connection = connect(slow)
-    connection.at_once_max = 1
+    connection.concurrency_max = 1
     done = run_open_loop([connection], repeat(CALL), iter([0, 1_000_000]))
     assert done.operations == 2
     assert done.latencies.percentile_ms(0) >= 49

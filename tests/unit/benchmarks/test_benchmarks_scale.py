@@ -14,7 +14,7 @@ class Server:
         self.asked: list[int] = []
         self.calls = self
 
-    def connect(self, count: int, at_once: int) -> list[Any]:
+    def connect(self, count: int, concurrency: int) -> list[Any]:
         return []
 
     def get(self, number: int) -> None:

@@ -78,16 +78,16 @@ def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
     record = Record(INCIDENTS["seal"], alert_s=100.0)
     sealed = {"node-1": NodeObservation(sealed=True), "node-2": NodeObservation(sealed=True)}
     before = LoggedCommand("status", 90.0, 91.0, 0)
-    assert record.look(DrillObservation([before], sealed), 101.0) == []
+    assert record.observe(DrillObservation([before], sealed), 101.0) == []
 
     mistyped = LoggedCommand("operator unseal", 110.0, 112.0, 2, "this is not a share")
-    assert [step.name for step in record.look(DrillObservation([before, mistyped], sealed), 112.5)] == [
+    assert [step.name for step in record.observe(DrillObservation([before, mistyped], sealed), 112.5)] == [
         "somebody looks"
     ]
     assert "the first share is given" in hint(record)
 
     given = {**sealed, "node-1": NodeObservation(sealed=True, progress=1)}
-    assert [step.name for step in record.look(DrillObservation([mistyped], given), 130.0)] == [
+    assert [step.name for step in record.observe(DrillObservation([mistyped], given), 130.0)] == [
         "the first share is given"
     ]
     half = facts(record, DrillSettings(), rehearsed=False)
@@ -95,7 +95,7 @@ def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
     assert half["not_reached"] == ["every node is unsealed", "applications are served again"]
 
     opened = {"node-1": NodeObservation(sealed=False), "node-2": NodeObservation(sealed=False)}
-    record.look(DrillObservation([mistyped], opened, served=True), 160.0)
+    record.observe(DrillObservation([mistyped], opened, served=True), 160.0)
     made = facts(record, DrillSettings(), rehearsed=False)
     assert [(step["at_s"], step["took_s"]) for step in made["steps"]] == [(10, 10), (30, 20), (60, 30), (60, 0)]
     assert (made["done"], made["total_s"]) == (True, 60.0)
@@ -108,7 +108,7 @@ def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
 def test_the_commands_of_each_runbook_exist() -> None:
     for incident in INCIDENTS.values():
         assert incident.runbook, incident.name  # that the pages exist is asked of every text: test_documents.py
-        for line in [*incident.prepare, *incident.mishap, *(step.command for step in incident.steps)]:
+        for line in [*incident.prepare, *incident.fault_commands, *(step.command for step in incident.steps)]:
             commands = [part.split()[1:] for part in line.replace(" do ", ";").split(";") if "holdfast" in part]
             assert commands
             assert all(words(command) for command in commands), line

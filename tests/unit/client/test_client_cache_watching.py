@@ -232,13 +232,13 @@ def test_a_cache_that_is_no_more_watches_no_more(how: str, monkeypatch: pytest.M
 
 def test_many_secrets_are_several_watches() -> None:
     coverage = Coverage(Entries(AGE_S, 0.0, 1000))
-    begun = [coverage.kept(Key("secret", f"s{number}", 0), 0.0) for number in range(WATCHED_MAX + 1)]
+    begun = [coverage.on_cached(Key("secret", f"s{number}", 0), 0.0) for number in range(WATCHED_MAX + 1)]
     assert begun == [True] + [False] * WATCHED_MAX
     lanes = [coverage.begin(), coverage.begin()]
     assert coverage.begin() is None
     assert sorted(len(lane.paths) for lane in lanes if lane is not None) == [1, WATCHED_MAX]
-    assert not coverage.kept(Key("secret", "s0", 0), 0.0)
-    assert coverage.kept(Key("other", "s0", 0), 0.0)
+    assert not coverage.on_cached(Key("secret", "s0", 0), 0.0)
+    assert coverage.on_cached(Key("other", "s0", 0), 0.0)
 
 
 def test_a_version_that_will_end_by_its_time_is_not_kept_beyond_its_age() -> None:

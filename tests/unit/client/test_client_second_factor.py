@@ -23,7 +23,7 @@ def waiting(**constraints: list[dict[str, Any]]) -> LogicalResponse:
 def test_each_method_is_asked_for_once_and_one_that_would_do_for_another_not_again() -> None:
     asked: list[str] = []
     answer = waiting(a=[PHONE], b=[OTHER], c=[PHONE, OTHER])
-    call = auth.second_factor(answer, lambda method: asked.append(method) or "123", {})
+    call = auth.mfa_validation_call(answer, lambda method: asked.append(method) or "123", {})
     assert asked == ["phone", "2"]
     assert call is not None
     sent: Any = call.request
@@ -36,13 +36,14 @@ def test_a_new_factor_is_made_for_people_and_shown_with_the_question() -> None:
     assert not auth.enrolments(answer, "123")
     assert list(auth.enrolments(answer, str)) == ["1"]
     asked: list[str] = []
-    auth.second_factor(answer, lambda method: asked.append(method) or "123", {"1": "otpauth://totp/x"})
+    auth.mfa_validation_call(answer, lambda method: asked.append(method) or "123", {"1": "otpauth://totp/x"})
     assert asked == ["phone, after you add this key to your authenticator app: otpauth://totp/x"]
 
 
 def test_a_login_that_waits_for_nothing_goes_on_and_one_without_a_code_does_not() -> None:
     assert (
-        auth.second_factor(LogicalResponse(None, auth={"client_token": "x", "mfa_requirement": None}), "", {}) is None
+        auth.mfa_validation_call(LogicalResponse(None, auth={"client_token": "x", "mfa_requirement": None}), "", {})
+        is None
     )
     with pytest.raises(PermissionDenied):
-        auth.second_factor(waiting(a=[PHONE]), "", {})
+        auth.mfa_validation_call(waiting(a=[PHONE]), "", {})

@@ -211,12 +211,12 @@ async def test_what_shares_protect_needs_no_token_and_records_neither_token_nor_
     assert [context.data["share"] for context in levers.pulled] == ["the-share"] * 3
     assert {entry.type for entry in device.entries} == {"request", "response"}
     assert {tuple(entry.data) for entry in device.entries} == {("name",)}
-    assert len({entry.asker.token for entry in device.entries}) == 1
+    assert len({entry.caller.token for entry in device.entries}) == 1
 
 
 async def test_unknown_clients_are_slowed_down_by_address_and_together(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(actions, "STRANGERS_PER_ADDRESS", 2)
-    monkeypatch.setattr(actions, "STRANGERS_PER_MINUTE", 3)
+    monkeypatch.setattr(actions, "UNAUTHENTICATED_PER_ADDRESS", 2)
+    monkeypatch.setattr(actions, "UNAUTHENTICATED_PER_MINUTE", 3)
     node, levers, _device = await with_levers()
 
     async def come(address: str) -> None:

@@ -67,14 +67,14 @@ async def test_request_and_outcome_are_recorded_without_a_sensitive_value() -> N
         ("response", "r2", "read", "secret/data/x", ""),
     ]
     written, answered = device.entries[0], device.entries[3]
-    assert written.asker.policies == ("root",)
+    assert written.caller.policies == ("root",)
     assert written.data["data"]["password"] == answered.response["data"]["password"]
     assert written.data["data"]["password"].startswith("hmac-sha256:")
-    assert written.asker == answered.asker
-    assert written.asker.token.startswith("hmac-sha256:")
+    assert written.caller == answered.caller
+    assert written.caller.token.startswith("hmac-sha256:")
     assert answered.remote_address == "10.0.0.1:99"
     for entry in device.entries:
-        text = f"{entry} {entry.data} {entry.response} {entry.asker.json!r}"
+        text = f"{entry} {entry.data} {entry.response} {entry.caller.json!r}"
         assert "hunter2" not in text
         assert "1234567" not in text
         assert node.token not in text

@@ -184,13 +184,13 @@ def test_a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_
     now_s = [100.0]
     standstill = SuspensionDetector(lambda: now_s[0])
     assert standstill.waited_s() == 0.0
-    standstill.look()
+    standstill.poll()
     now_s[0] += STOOD_S_MIN
     assert standstill.waited_s() == 0.0, "a busy process"
     now_s[0] += 3600.0
     assert standstill.waited_s() == 3600.0
     now_s[0] += SETTLED_S / 2
-    standstill.look()
+    standstill.poll()
     assert standstill.waited_s() == 3600.0
     now_s[0] += SETTLED_S / 2
     assert standstill.waited_s() == 0.0

@@ -78,13 +78,13 @@ async def test_a_keeper_rests_only_when_it_has_looked_into_every_namespace(monke
         await rig.ask("update", f"sys/namespaces/{name}")
     await rig.keep()
     looked: list[str] = []
-    piece = EndedTokens._step_in
+    piece = EndedTokens._step_in_scope
 
     async def looks(keeper: EndedTokens, txn: Transaction, scope: Scope, now: datetime) -> bool:
         looked.append(scope.path)
         return await piece(keeper, txn, scope, now)
 
-    monkeypatch.setattr(EndedTokens, "_step_in", looks)
+    monkeypatch.setattr(EndedTokens, "_step_in_scope", looks)
     rig.advance(SLOT_S)
     for _ in range(12):
         await rig.keeper.turn()

@@ -12,7 +12,7 @@ from support.core_node import CoreNode
 from support.declared import NAME, SECRET, Declared, Recorder, declared, fitting, malformed, odd, product, shown, unfit
 
 from holdfast.core.plugin.conformance.memory import MemoryView
-from holdfast.core.plugin.conformance.shown import everything_shown
+from holdfast.core.plugin.conformance.shown import loggable_text
 from holdfast.core.plugin.records import save
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument
 
@@ -88,7 +88,7 @@ class Trial:
             self._node.consensus.rewind(self._before)
 
     def _silent(self, error: HoldfastError, where: str) -> None:
-        text = everything_shown(error)
+        text = loggable_text(error)
         if SECRET in text or NAME in text:
             self.found.append(f"{where}: the refusal repeats what was sent")
 

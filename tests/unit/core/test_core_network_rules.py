@@ -242,8 +242,8 @@ def test_the_report_is_bounded_and_begins_anew_with_another_list() -> None:
     assert len(report) == ENTRIES_MAX
     for number in range(1000):
         report.note("root", "rule-0", "list", address_of(f"10.{number // 250}.{number % 250}.1:1"), now, staged=True)
-    told = next(entry for entry in report.shown("root") if entry["rule"] == "rule-0")
+    told = next(entry for entry in report.report("root") if entry["rule"] == "rule-0")
     assert len(told["networks"]) == NETWORKS_MAX
     assert told["count"] == 1001 == sum(told["networks"].values()) + told["other_networks"]
     assert report.note("root", "rule-0", "another list", None, now, staged=True)
-    assert report.shown("other") == []
+    assert report.report("other") == []

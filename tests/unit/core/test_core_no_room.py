@@ -13,7 +13,7 @@ async def test_writes_that_need_room_are_refused_and_all_others_go_on() -> None:
         if full:
             raise NoSpace("make room")
 
-    node = await CoreNode(check_room=check_room).bootstrap()
+    node = await CoreNode(check_disk_space=check_room).bootstrap()
     first = await node.ask("update", "secret/data/x", {"data": {"a": 1}}, request_id=request_id(1))
     await node.ask("update", "secret/data/x", {"data": {"a": 2}})
     await node.ask("update", "cubbyhole/x", {"a": 1})

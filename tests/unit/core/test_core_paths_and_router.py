@@ -127,7 +127,7 @@ def test_a_folder_is_served_by_one_path_unless_another_one_is_for_a_name_in_it()
     table = MountTable({"p/": mount("1", "folders")})
 
     def same_beside(path: str) -> bool:
-        return router.same_beside(router.route(table, Request(operation=Operation.READ, path=path)))
+        return router.same_for_siblings(router.route(table, Request(operation=Operation.READ, path=path)))
 
     assert same_beside("p/data/b/c")
     assert not same_beside("p/data/c"), "data/one is another path"

@@ -23,9 +23,9 @@ def begun(waiting: RevocationQueue, clock_s: float) -> list[tuple[str, list[str]
 
 def test_a_mount_whose_calls_hang_keeps_none_of_another_waiting() -> None:
     waiting = RevocationQueue(10_000, 0.0)
-    waiting.add("hangs", [f"h{n}" for n in range(500)], 0.0, together=False)
+    waiting.add("hangs", [f"h{n}" for n in range(500)], 0.0, batchable=False)
     assert len(begun(waiting, 0.0)) == CALLS_MAX_MOUNT
-    waiting.add("works", [f"w{n}" for n in range(TOGETHER_MAX * 5)], 0.0, together=True)
+    waiting.add("works", [f"w{n}" for n in range(TOGETHER_MAX * 5)], 0.0, batchable=True)
     pages = begun(waiting, 0.0)
     assert [(mount, len(ids)) for mount, ids in pages] == [("works", TOGETHER_MAX)] * PAGES_MAX_MOUNT
     waiting.ended(*pages[0])
@@ -35,11 +35,11 @@ def test_a_mount_whose_calls_hang_keeps_none_of_another_waiting() -> None:
 def test_many_mounts_whose_calls_hang_leave_room_for_another() -> None:
     waiting = RevocationQueue(10_000, 0.0)
     for number in range(100):
-        waiting.add(f"hangs{number}", [f"{number}-{n}" for n in range(CALLS_MAX_MOUNT)], 0.0, together=False)
+        waiting.add(f"hangs{number}", [f"{number}-{n}" for n in range(CALLS_MAX_MOUNT)], 0.0, batchable=False)
     hanging = begun(waiting, 0.0)
     assert len(hanging) < RUNNING_MAX
     assert {mount for mount, _ in hanging} == {f"hangs{number}" for number in range(100)}
-    waiting.add("works", [f"w{n}" for n in range(100)], 1.0, together=False)
+    waiting.add("works", [f"w{n}" for n in range(100)], 1.0, batchable=False)
     [first, *_] = begun(waiting, 1.0)
     waiting.ended(*first)
     assert [mount for mount, _ in begun(waiting, 1.0)] == ["works"]
@@ -47,13 +47,13 @@ def test_many_mounts_whose_calls_hang_leave_room_for_another() -> None:
 
 def test_a_system_that_is_slow_is_given_fewer_at_a_time_and_more_again_when_it_is_not() -> None:
     waiting, sizes = RevocationQueue(10_000, 0.0), []
-    waiting.add("m", [str(n) for n in range(400)], 0.0, together=True)
+    waiting.add("m", [str(n) for n in range(400)], 0.0, batchable=True)
     for turn in range(60):
         [first, *more] = begun(waiting, float(turn))
         sizes.append(len(first[1]))
         for page in (first, *more):
             waiting.ended(*page, len(page[1]) * (0.5 if turn < 10 else 0.001))
-        waiting.add("m", [f"{turn}-{n}" for n in range(50)], float(turn), together=True)
+        waiting.add("m", [f"{turn}-{n}" for n in range(50)], float(turn), batchable=True)
     assert sizes[0] == TOGETHER_MAX
     assert max(sizes[5:10]) <= 3, "about as many as it drops in a second"
     assert sizes[-1] == TOGETHER_MAX
@@ -61,7 +61,7 @@ def test_a_system_that_is_slow_is_given_fewer_at_a_time_and_more_again_when_it_i
 
 def test_no_more_are_begun_than_the_rate_allows() -> None:
     waiting = RevocationQueue(10, 0.0)
-    waiting.add("m", [str(n) for n in range(100)], 0.0, together=True)
+    waiting.add("m", [str(n) for n in range(100)], 0.0, batchable=True)
     for clock_s, more in ((0.0, 10), (0.05, 0), (0.5, 5), (0.75, 2), (100.0, 10)):
         pages = begun(waiting, clock_s)
         assert sum(len(ids) for _, ids in pages) == more
@@ -78,7 +78,7 @@ def test_fewer_are_begun_while_the_node_is_busy_and_more_again_after() -> None:
         for _ in range(50):
             clock_s += 0.02
             waiting.adapt(late_s)
-            waiting.add("m", [f"{clock_s}-{n}" for n in range(100)], clock_s, together=True)
+            waiting.add("m", [f"{clock_s}-{n}" for n in range(100)], clock_s, batchable=True)
             pages = begun(waiting, clock_s)
             count += sum(len(ids) for _, ids in pages)
             for page in pages:
@@ -96,22 +96,22 @@ def test_fewer_are_begun_while_the_node_is_busy_and_more_again_after() -> None:
 
 def test_what_is_queued_or_under_way_is_not_begun_again() -> None:
     waiting = RevocationQueue(1000, 0.0)
-    waiting.add("m", ["a", "b"], 0.0, together=False)
+    waiting.add("m", ["a", "b"], 0.0, batchable=False)
     [first, _] = begun(waiting, 0.0)
-    waiting.add("m", ["a", "b", "c"], 0.0, together=False)
+    waiting.add("m", ["a", "b", "c"], 0.0, batchable=False)
     assert [ids for _, ids in begun(waiting, 0.0)] == [["c"]]
     waiting.ended(*first)
-    waiting.add("m", first[1], 0.0, together=False)  # it failed, and was found again
+    waiting.add("m", first[1], 0.0, batchable=False)  # it failed, and was found again
     assert begun(waiting, 0.0) == [first]
 
 
 def test_no_more_are_looked_for_than_are_wanted() -> None:
     waiting = RevocationQueue(1000, 0.0)
-    assert waiting.room("m") == QUEUED_MAX
-    waiting.add("m", [str(n) for n in range(QUEUED_MAX)], 0.0, together=True)
-    assert waiting.room("m") == 0
+    assert waiting.capacity("m") == QUEUED_MAX
+    waiting.add("m", [str(n) for n in range(QUEUED_MAX)], 0.0, batchable=True)
+    assert waiting.capacity("m") == 0
     waiting.clear()
-    assert waiting.room("m") == QUEUED_MAX
+    assert waiting.capacity("m") == QUEUED_MAX
 
 
 @given(
@@ -131,7 +131,7 @@ def test_bounds_hold_and_each_is_under_way_once_whatever_happens(steps: list[tup
     total = 0
     for what, number, count in steps:
         if what == "add":
-            waiting.add(f"m{number}", [f"{number}-{n}" for n in range(count)], 0.0, together=int(number) % 2 == 0)
+            waiting.add(f"m{number}", [f"{number}-{n}" for n in range(count)], 0.0, batchable=int(number) % 2 == 0)
         elif what == "begin":
             clock_s += number
             for chosen in begun(waiting, clock_s):

@@ -54,7 +54,7 @@ async def test_where_there_are_many_tokens_the_leader_goes_on(monkeypatch: pytes
     assert await node.ask("update", "sys/leases/revoke-prefix/auth/userpass", {}) is None
     node.time += 1
     later = await login(node, "amy")
-    while await token_prefix_revocation.piece(txn := Transaction(node.consensus, node.barrier)):
+    while await token_prefix_revocation.run_step(txn := Transaction(node.consensus, node.barrier)):
         await node.consensus.propose(txn.batch(), timeout_s=5)
     assert not await lives(node, amy)
     assert await lives(node, later), "it was made after the revocation"

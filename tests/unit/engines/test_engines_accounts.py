@@ -296,7 +296,7 @@ class Policies(FakeGoogle):
         self.may: set[tuple[str, str]] = set()
 
     def bind(
-        self, asker: ApiContext, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True
+        self, api_context: ApiContext, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True
     ) -> None:
         named = {(resource, role) for resource, of in roles.items() for role in of}
         self.may = self.may | named if given else self.may - named

@@ -61,19 +61,19 @@ def check(headers: Headers, body: bytes = BODY, later: timedelta = timedelta()) 
 
 def test_the_load_generators_sign_as_the_gateway_expects() -> None:
     headers = sign_with_token("GetSecretValue", BODY, "a-token", datetime.now(UTC))
-    assert check([(name.encode(), value.encode()) for name, value in headers.items()]).made_with("a-token")
+    assert check([(name.encode(), value.encode()) for name, value in headers.items()]).is_signed_with("a-token")
 
 
 def test_a_signature_is_that_of_its_secret_and_request_alone(headers: Headers) -> None:
     said = check(headers)
     assert (said.key_id, said.token) == ("AKID", "a-token")
-    assert said.made_with(SECRET)
-    assert not said.made_with(SECRET + "x")
-    assert not check(headers, body=b'{"SecretId": "b"}').made_with(SECRET)
+    assert said.is_signed_with(SECRET)
+    assert not said.is_signed_with(SECRET + "x")
+    assert not check(headers, body=b'{"SecretId": "b"}').is_signed_with(SECRET)
     for name, value in headers:
         if name.startswith(b"x-amz-") and name != b"x-amz-date":
             changed = [(key, b"other" if key == name else one) for key, one in headers]
-            assert not check(changed).made_with(SECRET), (name, value)
+            assert not check(changed).is_signed_with(SECRET), (name, value)
 
 
 @pytest.mark.parametrize(

@@ -36,7 +36,7 @@ class Rig:
 
     def __init__(self, node: CoreNode, app: App | None = None) -> None:
         self.now_s = self.cpu_s = 0.0
-        self.overdue, self.has_room = False, True
+        self.overdue, self.has_capacity = False, True
         self.served: list[str] = []
         self.shed: list[str] = []
         inspector = node.core.inspector
@@ -48,7 +48,7 @@ class Rig:
                 clock=lambda: self.now_s,
             ),
             overdue=lambda: self.overdue,
-            has_room=lambda: self.has_room,
+            has_capacity=lambda: self.has_capacity,
             on_request=lambda: None,
             on_shed=self.shed.append,
             clock=lambda: self.now_s,
@@ -113,7 +113,7 @@ async def test_an_access_key_gives_priority_only_with_its_signature() -> None:
     node = await CoreNode().bootstrap()
     key = await node.ask("update", "auth/token/access-key", {"policies": ["root"]})
     rig = Rig(node)
-    rig.has_room = False
+    rig.has_capacity = False
     signed, forged = (
         list(aws_headers("ListSecrets", b"{}", key["access_key_id"], secret).items())
         for secret in (key["secret_access_key"], "guessed")
@@ -151,12 +151,12 @@ async def test_requests_are_rejected_after_the_node_has_worked_too_long_on_other
 async def test_a_lane_is_bounded(limit: str, value: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shedding, limit, value)
     rig = Rig(await CoreNode().bootstrap())
-    rig.has_room = False
+    rig.has_capacity = False
     flood = [rig.send(LOGIN, body=b"x" * 1000) for _ in range(30)]
     await iterations(3)
     assert (rig.served, rig.shed) == ([], ["unauthenticated"] * 20)
     flood.pop(0).cancel()
-    rig.has_room = True
+    rig.has_capacity = True
     await asyncio.gather(*flood)
     assert len(rig.served) == 9
 
@@ -177,7 +177,7 @@ async def test_a_revoked_token_loses_its_priority() -> None:
     node = await CoreNode().bootstrap()
     token = await node.token_by("auth/token/create", {"policies": ["root"]})
     rig = Rig(node)
-    rig.has_room = False
+    rig.has_capacity = False
     await rig.send("/v1/a", [("x-vault-token", token)])
     await node.ask("update", "auth/token/revoke", {"token": token})
     rig.now_s += shedding.VERIFIED_S + 1
@@ -212,7 +212,7 @@ async def test_each_protocol_returns_its_own_retryable_error(
             aws=AwsGateway(interceptor, handle, node.core.signer, AwsConfig(), node.runtime.now),
         )
         rig = Rig(node, gateways)
-        rig.has_room = False
+        rig.has_capacity = False
         start, *_ = await rig.send(path, headers)
     assert start["status"] == status
     assert header in start["headers"]

@@ -250,7 +250,7 @@ def test_passes_follow_at_an_interval_or_when_there_is_doubt() -> None:
     scrub.step(0.0)
     store.write([(DATA + b"k0001", b"altered-record")])
     scrub.step(80_000.0)
-    scrub.hasten(80_000.0)
+    scrub.expedite(80_000.0)
     with pytest.raises(Corruption):
         scrub.step(80_001.0)
     later = Scrub(machine, Timing(), 0.0)

@@ -305,13 +305,13 @@ def test_a_learner_that_is_always_a_little_behind_is_promoted() -> None:
 
 def test_a_learner_whose_rounds_take_long_is_not_promoted_until_one_does_not() -> None:
     progress = Progress(next=1)
-    assert not progress.kept_up(10, 0.0, within_s=0.3)
+    assert not progress.finished_round_in_time(10, 0.0, within_s=0.3)
     progress.match = 9
-    assert not progress.kept_up(20, 1.0, within_s=0.3)
+    assert not progress.finished_round_in_time(20, 1.0, within_s=0.3)
     progress.match = 10
-    assert not progress.kept_up(20, 1.1, within_s=0.3)  # this round ended, but took 1.1 s
+    assert not progress.finished_round_in_time(20, 1.1, within_s=0.3)  # this round ended, but took 1.1 s
     progress.match = 20
-    assert progress.kept_up(30, 1.3, within_s=0.3)
+    assert progress.finished_round_in_time(30, 1.3, within_s=0.3)
 
 
 def test_a_leader_that_removes_itself_reports_it_when_its_own_disk_is_the_slow_one() -> None:

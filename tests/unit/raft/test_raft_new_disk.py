@@ -41,11 +41,11 @@ def test_founding_nodes_vote_for_each_other_and_keep_to_it() -> None:
     node.hear("c", PreVote(8, 1, 0, "c.test:8201", founding=True))
     reply = node.only(PreVoteReply, "c")
     assert (reply.granted, reply.founded) == (True, False)
-    assert not node.machine.log.vouched, "a pre-vote promises nothing"
+    assert not node.machine.log.log_complete, "a pre-vote promises nothing"
     node.hear("c", Vote(8, 1, 0, False, "c.test:8201", founding=True))
     assert node.only(VoteReply, "c").granted
     again = node.restarted(fresh=True)
-    assert again.machine.log.vouched
+    assert again.machine.log.log_complete
     again.advance(2.0)
     again.links.sent.clear()
     again.hear("c", Vote(9, 2, 8, False, "c.test:8201", founding=False))
@@ -104,15 +104,15 @@ def test_a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term() -> No
     first = node.machine.log.last
     (old,) = entries_of(first, put(b"k", b"v"), term=2)
     node.append([old], previous=first, term=3, commit=3)
-    assert not node.machine.log.vouched
+    assert not node.machine.log.log_complete
     node.hear("b", TimeoutNow(3))
     assert node.machine.role is Role.FOLLOWER
     assert node.only(AppendReply, "b").index == 2, "it acknowledges what it has"
     own = noop(old, term=3)
     node.append([own], previous=old, term=3, commit=3)
-    assert node.machine.log.vouched
+    assert node.machine.log.log_complete
     again = node.restarted(fresh=True)
-    assert again.machine.log.vouched
+    assert again.machine.log.log_complete
     again.advance(2.0)
     again.links.sent.clear()
     again.hear("c", Vote(3, 9, 3, False, "", founding=False))
@@ -155,9 +155,9 @@ def test_a_disk_that_went_back_votes_when_it_has_an_entry_of_a_later_leader() ->
     node = Alone()
     first = node.machine.log.last
     node.hear("b", Append(3, 9, 3, first.digest, 1, 2, 0, 0, owed=9))
-    assert not node.machine.log.vouched
+    assert not node.machine.log.log_complete
     node.append([noop(first, term=4)], previous=first, term=4, sender="c")
-    assert node.machine.log.vouched
+    assert node.machine.log.log_complete
 
 
 def test_a_new_disk_that_is_behind_does_not_campaign() -> None:
@@ -185,7 +185,7 @@ def test_a_learner_is_vouched_for_before_it_can_be_promoted() -> None:
     first = follow(Position(), term=0, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)
     own = noop(first, term=1)
     node.hear("b", Append(1, 0, 0, Position().digest, 2, 1, 0, 0, (first, own)))
-    assert node.machine.log.vouched
+    assert node.machine.log.log_complete
 
 
 def test_a_leader_knows_of_its_first_commit() -> None:
@@ -198,12 +198,12 @@ def test_a_leader_knows_of_its_first_commit() -> None:
 
 
 def test_the_rules() -> None:
-    assert may_vote(vouched=True, founded=True, last_index=9, founding=False)
-    assert may_vote(vouched=False, founded=False, last_index=1, founding=True)
-    assert not may_vote(vouched=False, founded=False, last_index=1, founding=False)
-    assert not may_vote(vouched=False, founded=True, last_index=1, founding=True)
-    assert not may_vote(vouched=False, founded=False, last_index=0, founding=True)
-    assert may_campaign(vouched=True, founded=True, last_index=9)
-    assert may_campaign(vouched=False, founded=False, last_index=1)
-    assert not may_campaign(vouched=False, founded=True, last_index=1)
-    assert not may_campaign(vouched=False, founded=False, last_index=2)
+    assert may_vote(log_complete=True, founded=True, last_index=9, founding=False)
+    assert may_vote(log_complete=False, founded=False, last_index=1, founding=True)
+    assert not may_vote(log_complete=False, founded=False, last_index=1, founding=False)
+    assert not may_vote(log_complete=False, founded=True, last_index=1, founding=True)
+    assert not may_vote(log_complete=False, founded=False, last_index=0, founding=True)
+    assert may_campaign(log_complete=True, founded=True, last_index=9)
+    assert may_campaign(log_complete=False, founded=False, last_index=1)
+    assert not may_campaign(log_complete=False, founded=True, last_index=1)
+    assert not may_campaign(log_complete=False, founded=False, last_index=2)

@@ -199,12 +199,12 @@ async def test_a_leader_knows_whose_disk_is_low_while_it_is_in_contact() -> None
     async with running("abc") as cluster:
         leader = await cluster.leader()
         low, other = await followers_of(cluster)
-        leader.set_low_on_room(low=True)
-        low.set_low_on_room(low=True)
-        await until(lambda: leader.low_on_room() == {low.status().node_id})
-        assert other.low_on_room() == frozenset()
+        leader.set_low_on_disk(low=True)
+        low.set_low_on_disk(low=True)
+        await until(lambda: leader.low_on_disk() == {low.status().node_id})
+        assert other.low_on_disk() == frozenset()
         cluster.network.isolate(low.status().node_id)
-        await until(lambda: leader.low_on_room() == frozenset())
+        await until(lambda: leader.low_on_disk() == frozenset())
 
 
 async def test_a_node_joins_as_a_learner_is_promoted_and_can_be_removed() -> None:

@@ -92,14 +92,14 @@ def test_entries_that_do_not_follow_each_other_are_malformed() -> None:
 
 def test_entries_are_sent_only_inside_the_window_and_when_the_match_is_known() -> None:
     progress = Progress(next=5)
-    assert not progress.has_room(window_bytes=100, window_messages=2)
+    assert not progress.window_is_open(window_bytes=100, window_messages=2)
     progress.acknowledged(4, 1)
-    assert progress.has_room(window_bytes=100, window_messages=2)
+    assert progress.window_is_open(window_bytes=100, window_messages=2)
     progress.sent(6, 60)
     progress.sent(7, 60)
-    assert not progress.has_room(window_bytes=100, window_messages=9)
+    assert not progress.window_is_open(window_bytes=100, window_messages=9)
     progress.acknowledged(6, 2)
-    assert progress.has_room(window_bytes=100, window_messages=2)
+    assert progress.window_is_open(window_bytes=100, window_messages=2)
     progress.acknowledged(4, 3)
     assert (progress.match, progress.next) == (6, 8)
 

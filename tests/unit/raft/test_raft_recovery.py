@@ -42,7 +42,7 @@ class Disk:
             entry = entries_of(self.journal.last, put(b"k", b"%s%d" % (text.encode(), term)), term=term)[0]
             self.journal.append(entry)
         self.journal.setCurrentTerm(max([1, *terms]), None)
-        self.journal.vouch()
+        self.journal.mark_log_complete()
         self.journal.note_founded()
         self.journal.sync()
         self.machine = StateMachine(self.state)
@@ -58,8 +58,8 @@ def test_the_best_log_is_of_the_latest_term_and_then_the_longest() -> None:
     longer = Disk("e", [1, 1, 2, 2, 2], applied=2).survey()
     made = plan([longer, later])
     assert made.best is later
-    assert [standing.survivor.node_id for standing in made.standings] == ["d", "e"]
-    beside = made.standings[1]
+    assert [standing.survivor.node_id for standing in made.comparisons] == ["d", "e"]
+    beside = made.comparisons[1]
     assert (beside.shared_to, beside.missing, beside.dropped, beside.role) == (3, 1, 3, "voter")
     assert [lost.node_id for lost in made.lost] == ["a", "b", "c"]
     assert (made.committed, made.undecided, made.voters, made.may_lose) == (2, (3, 4), 5, True)
@@ -72,7 +72,12 @@ def test_a_majority_that_waits_for_a_file_that_nobody_has_can_give_the_restore_u
     survivors = [disk.survey(**stuck) for disk in disks]
     assert plan(survivors).lacking == (("bb", ()),)
     given_up = plan(survivors, give_up_restore=True)
-    assert (given_up.given_up_from, given_up.kept_to, given_up.undecided, given_up.lacking) == (4, 3, (2, 3), ())
+    assert (given_up.given_up_from, given_up.last_retained_index, given_up.undecided, given_up.lacking) == (
+        4,
+        3,
+        (2, 3),
+        (),
+    )
     with pytest.raises(FailedPrecondition, match="nothing is lost"):
         plan([survivors[0], disks[1].survey(**stuck | {"files": ("bb",)})], give_up_restore=True)
 
@@ -111,7 +116,7 @@ def test_a_log_that_begins_above_the_others_end_is_not_compared_but_counted() ->
     best = Disk("d", [1] * 9, applied=9)
     best.journal.compact(8)
     made = plan([best.survey(), Disk("e", [1]).survey()])
-    assert (made.standings[1].shared_to, made.standings[1].missing, made.standings[1].dropped) == (None, 8, 0)
+    assert (made.comparisons[1].shared_to, made.comparisons[1].missing, made.comparisons[1].dropped) == (None, 8, 0)
 
 
 def test_a_learner_can_be_the_best() -> None:
@@ -119,7 +124,7 @@ def test_a_learner_can_be_the_best() -> None:
     payload = membership.encode(membership.initial(members("abc")).with_learner(member("f")))
     disk.journal.append(follow(disk.journal.last, term=1, cluster_time_ms=9, kind=Kind.MEMBERSHIP, payload=payload))
     made = plan([disk.survey(), Disk("a", [1], names="abc").survey()])
-    assert (made.best.node_id, made.standings[0].role, made.voters) == ("f", "learner", 3)
+    assert (made.best.node_id, made.comparisons[0].role, made.voters) == ("f", "learner", 3)
 
 
 @pytest.mark.parametrize(
@@ -148,13 +153,13 @@ def test_what_is_no_case_for_a_recovery_is_refused(survivors: list[Survivor], sa
 
 
 def test_a_new_disk_that_was_not_brought_up_to_date_makes_no_quorum() -> None:
-    made = plan([Disk("a", [1], names="abc").survey(), Disk("c", [1], names="abc").survey(vouched=False)])
+    made = plan([Disk("a", [1], names="abc").survey(), Disk("c", [1], names="abc").survey(log_complete=False)])
     assert made.best.node_id == "c"
     assert made.may_lose
 
 
 def test_a_founding_that_never_committed_anything_is_no_lost_quorum() -> None:
-    fresh = [Disk(name, [], names="abc").survey(vouched=False, founded=False) for name in "ab"]
+    fresh = [Disk(name, [], names="abc").survey(log_complete=False, founded=False) for name in "ab"]
     with pytest.raises(FailedPrecondition, match="nothing is lost"):
         plan(fresh)
 
@@ -165,7 +170,7 @@ def test_a_recovered_log_has_one_voter_a_later_term_and_a_longer_lineage() -> No
     again = Journal(disk.store.crash(), initial=None)
     assert again.configurations.current == Configuration((member("d"),), (), FIRST)
     assert (again.getCurrentTerm(), again.last.term, again.getVotedForNodeId()) == (50, 50, None)
-    assert again.vouched
+    assert again.log_complete
     assert again.founded
     assert again.last_index == 4
     assert reconcile(again, disk.machine) == 1
@@ -278,7 +283,7 @@ def test_lineages_are_compared_by_what_they_begin_with(own: bytes, other: bytes,
 def test_a_node_that_was_given_up_stops_unless_it_belongs_to_something_alive(
     own: bytes, peer: bytes, vouched: bool, lives: bool, expected: PeerDecision
 ) -> None:
-    assert judge(own, peer, vouched=vouched, has_led_or_heard=lives) is expected
+    assert judge(own, peer, log_complete=vouched, has_led_or_heard=lives) is expected
 
 
 def test_a_survey_holds_enough_digests_of_a_long_log_to_compare_it() -> None:

@@ -41,7 +41,9 @@ async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_o
         assert has(milan, local_key("token"), b"1"), "its own tokens, too"
         with pytest.raises(Unavailable, match="serves nothing"):
             (await milan.leading()).check(Batch(puts=(Put(secret_key("x"), b"2"),)))
-        await until(lambda: (next(iter(london.parts.values()))).standings.current.secondaries[0].heirs, "London knows")  # type: ignore[union-attr]
+        await until(
+            lambda: (next(iter(london.parts.values()))).state_tracker.current.secondaries[0].heirs, "London knows"
+        )  # type: ignore[union-attr]
         rome.world.cut = {frozenset(("London", "Rome")), frozenset(("Milan", "Rome"))}
         await write_there(rome, Batch(puts=(Put(local_key("late token"), b"1"),)))
         await london.write("x", b"2")
@@ -55,8 +57,8 @@ async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_o
         assert has(rome, local_key("late token"), None)
         kept = [key for part in unsent.kept((await rome.leader()).state) for key, _ in part.records]
         assert kept == [local_key("late token")], "what London has was sent"
-        assert (await rome.leading()).standings.closed
-        [secondary] = (await london.leading()).standings.current.secondaries  # type: ignore[union-attr]
+        assert (await rome.leading()).state_tracker.closed
+        [secondary] = (await london.leading()).state_tracker.current.secondaries  # type: ignore[union-attr]
         assert (secondary.site.name, [heir.name for heir in secondary.heirs]) == ("Milan", ["Rome"])
 
 
@@ -85,10 +87,10 @@ async def test_an_old_primary_that_becomes_a_performance_secondary_keeps_its_sec
         await until(lambda: has(rome, secret_key("x"), b"1"), "a copy")
         await in_step(leeds, london)
         await (await rome.leading()).transitions.promote(Mode.PERFORMANCE, force=False)
-        await until(lambda: (next(iter(london.parts.values()))).standings.secondary, "London follows")
+        await until(lambda: (next(iter(london.parts.values()))).state_tracker.secondary, "London follows")
         await rome.write("x", b"2")
         await until(lambda: has(leeds, secret_key("x"), b"2"), "by way of London")
-        assert (await london.leading()).standings.current.role is Role.PRIMARY  # type: ignore[union-attr]
+        assert (await london.leading()).state_tracker.current.role is Role.PRIMARY  # type: ignore[union-attr]
 
 
 @virtual
@@ -124,7 +126,7 @@ async def test_the_secondaries_of_a_performance_secondary_are_for_disaster_recov
         with pytest.raises(FailedPrecondition, match="only DR secondaries"):
             await transitions.invite("Turin", ttl_s=60, mode=Mode.PERFORMANCE)
         await transitions.disable(Mode.DR)
-        standings = (await rome.leading()).standings
+        standings = (await rome.leading()).state_tracker
         assert (standings.role(Mode.DR), standings.role(Mode.PERFORMANCE)) == ("disabled", "secondary")
         await until(lambda: next(iter(milan.parts.values())).receiver.progress.trouble, "Milan hears so")
 
@@ -149,10 +151,10 @@ async def test_all_secondaries_of_a_lost_primary_follow_the_one_that_is_promoted
             await until(lambda: has(one, secret_key("x"), b"2"), f"{one.name} follows")  # noqa: B023
         assert isinstance(await write_there(c, Batch(puts=(Put(secret_key("x"), b"3"),))), Applied)
         assert await b.value("x") == b"3"
-        assert (await c.leading()).standings.role(Mode.DR) == "primary", "E is still its own"
+        assert (await c.leading()).state_tracker.role(Mode.DR) == "primary", "E is still its own"
         a.world.cut = set()
         await in_step(a, b)
-        await until(lambda: not next(iter(b.parts.values())).standings.current.announce_to, "all know")  # type: ignore[union-attr]
+        await until(lambda: not next(iter(b.parts.values())).state_tracker.current.announce_to, "all know")  # type: ignore[union-attr]
 
 
 @virtual
@@ -160,7 +162,7 @@ async def test_a_primary_learns_of_its_secondaries_although_the_old_primary_neve
     async with clusters("A", "B", "C", "D") as (a, b, c, d):
         await follow(b, a)
         await follow(c, a, mode=Mode.PERFORMANCE)
-        await until(lambda: c.parts["a"].standings.whole and c.parts["a"].receiver.bookmark, "a copy")
+        await until(lambda: c.parts["a"].state_tracker.whole and c.parts["a"].receiver.bookmark, "a copy")
         await in_step(b, a)
         await asyncio.sleep(3)
         await a.kill("a")
@@ -170,7 +172,7 @@ async def test_a_primary_learns_of_its_secondaries_although_the_old_primary_neve
         await follow(d, c)
 
         def heirs() -> bool:
-            standing = b.parts["a"].standings.current
+            standing = b.parts["a"].state_tracker.current
             return standing is not None and any(one.heirs for one in standing.secondaries)
 
         await until(heirs, "B knows of D")

@@ -124,7 +124,7 @@ async def test_there_and_back_again_five_times() -> None:
             await until(lambda: all(role_of(part) is Role.SECONDARY for part in there.parts.values()), "demoted")  # noqa: B023
         await in_step(b, a)
         assert [await b.value(f"{number}") for number in range(10)] == [b"%d" % number for number in range(10)]
-        standing = (await a.leading()).standings.current
+        standing = (await a.leading()).state_tracker.current
         assert standing is not None
         assert [epoch.number for epoch in standing.epochs] == list(range(1, 12))
 
@@ -145,7 +145,7 @@ async def test_a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promoti
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)
-        await until(lambda: all(p.standings.current.stop_writes_after_s == 10 for p in b.parts.values()), "B knows")
+        await until(lambda: all(p.state_tracker.current.stop_writes_after_s == 10 for p in b.parts.values()), "B knows")
         await a.write("x", b"1")
         await in_step(b, a)
         a.world.cut = {frozenset("AB")}
@@ -178,7 +178,7 @@ async def test_a_promotion_that_has_long_to_wait_says_for_how_long() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(60)
-        await until(lambda: all(p.standings.current.stop_writes_after_s == 60 for p in b.parts.values()), "B knows")
+        await until(lambda: all(p.state_tracker.current.stop_writes_after_s == 60 for p in b.parts.values()), "B knows")
         transitions = (await b.leading()).transitions
         with pytest.raises(Unavailable, match=r"another 7\d s") as refused:
             await transitions.promote(force=False)
@@ -382,7 +382,7 @@ async def test_two_promotions_at_once_are_one_and_take_what_came_while_they_wait
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)
-        await until(lambda: all(p.standings.current.stop_writes_after_s == 10 for p in b.parts.values()), "B knows")
+        await until(lambda: all(p.state_tracker.current.stop_writes_after_s == 10 for p in b.parts.values()), "B knows")
         promoted = (await b.leading()).transitions
         both = asyncio.gather(*(promoted.promote(force=False) for _ in range(2)), return_exceptions=True)
         await asyncio.sleep(2)

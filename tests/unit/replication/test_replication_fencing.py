@@ -35,7 +35,7 @@ class RotatingEngine(AccountsEngine):
 
 
 def standing_of(cluster: KeyedCluster) -> ReplicationState:
-    standing = cluster.parts["a"].standings.current
+    standing = cluster.parts["a"].state_tracker.current
     assert standing is not None
     return standing
 

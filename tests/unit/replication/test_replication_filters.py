@@ -81,7 +81,7 @@ async def test_a_filter_sends_what_it_says_with_everything_in_a_namespace() -> N
             assert await both.received() == sent, paths
             assert {mount for mount in MOUNTS if await filters.recipients(mount) == ["rome"]} == sent
             shown = [path.strip().strip("/") + "/" for path in paths]
-            assert await filters.shown("rome") == {"mode": "allow" if allow else "deny", "paths": shown}
+            assert await filters.describe("rome") == {"mode": "allow" if allow else "deny", "paths": shown}
         with pytest.raises(InvalidArgument, match="as they are listed"):
             await filters.set("rome", ["a/typo"])
 
@@ -102,7 +102,7 @@ async def test_a_denied_path_stays_denied_when_it_is_created_again_or_moved() ->
         await london.ask("update", "sys/remount", {"from": "kv", "to": "moved-kv"})
         await london.ask("update", "sys/remount", {"from": "x-kv", "to": "kv"})
         assert await both.received() == {"a/kv/", "a/x-kv/", "c/x-kv/"}
-        assert (await london.filters.shown("rome"))["paths"] == ["kv/", "c/kv/", "a/b/", "moved-kv/"]
+        assert (await london.filters.describe("rome"))["paths"] == ["kv/", "c/kv/", "a/b/", "moved-kv/"]
 
 
 @virtual
@@ -123,7 +123,7 @@ async def test_creating_and_removing_mounts_and_namespaces_starts_no_copy() -> N
     async with sites() as both:
         london, rome = both.london, both.rome
         await both.set_filter("a", "kv")
-        rules = london.replication.standings.filters["rome"]
+        rules = london.replication.state_tracker.filters["rome"]
         with structlog.testing.capture_logs() as logged:
             await london.ask("update", "sys/namespaces/a/new")
             await london.ask("update", "sys/namespaces/d")
@@ -143,7 +143,7 @@ async def test_creating_and_removing_mounts_and_namespaces_starts_no_copy() -> N
             await asyncio.sleep(2)  # virtual time: rome reports
             await london.filters.step()
             await both.received()
-        assert london.replication.standings.filters["rome"].within == rules.within
+        assert london.replication.state_tracker.filters["rome"].within == rules.within
         assert not count_copies(logged)
 
 
@@ -189,17 +189,17 @@ async def test_a_change_of_the_filter_is_rolled_back_if_the_primary_is_lost_mean
         before = list(rome.cluster.raft.state.stored_after(b"s"))
 
         def disconnect_during_the_copy(*_applied: object) -> None:
-            if not rome.replication.standings.whole:
+            if not rome.replication.state_tracker.whole:
                 rome.cluster.disconnect(london.cluster)
 
         unsubscribe = rome.cluster.raft.subscribe(disconnect_during_the_copy)
         await london.filters.set("rome", ["a"])
-        await until(lambda: not rome.replication.standings.whole, "rome applies the change")
+        await until(lambda: not rome.replication.state_tracker.whole, "rome applies the change")
         unsubscribe()
         assert [await read_outcome(rome, f"{mount}/data/x") for mount in ("x-kv", "kv")] == ["found", "Unavailable"]
         with pytest.raises(Unavailable, match="receiving a copy"):
             await rome.ask("update", "x-kv/data/y", {"data": {"a": 1}})
-        await until(lambda: rome.replication.standings.whole, "rome rolls back")
+        await until(lambda: rome.replication.state_tracker.whole, "rome rolls back")
         assert list(rome.cluster.raft.state.stored_after(b"s")) == before
         rome.cluster.reconnect(london.cluster)
         assert await both.received() == {"kv/", "x-kv/", "c/kv/"}

@@ -39,8 +39,8 @@ async def diverge(london: KeyedCluster, paris: KeyedCluster, rome: KeyedCluster)
     """Rome writes under a term 2 that only London gave it. Promoted, Paris creates another term 2."""
     await paris.follow(london)
     await rome.follow(london, Mode.PERFORMANCE)
-    await until(lambda: paris.parts["a"].standings.current.siblings, "Paris knows Rome")  # type: ignore[union-attr]
-    await until(lambda: rome.parts["a"].standings.following.siblings, "Rome knows Paris")  # type: ignore[union-attr]
+    await until(lambda: paris.parts["a"].state_tracker.current.siblings, "Paris knows Rome")  # type: ignore[union-attr]
+    await until(lambda: rome.parts["a"].state_tracker.following.siblings, "Rome knows Paris")  # type: ignore[union-attr]
     paris.disconnect(london, rome)
     await london.rotate()
     await rome.catch_up(london)
@@ -133,7 +133,7 @@ async def test_a_copy_brings_the_retained_keys_that_the_records_of_a_performance
         await rome.catch_up(london)
         await rome.kill("a")
         await rome.start("a")
-        await until(lambda: rome.parts["a"].standings.secondary, "Rome has applied its log")
+        await until(lambda: rome.parts["a"].state_tracker.secondary, "Rome has applied its log")
         await rome.catch_up(london)
         milan.reconnect(rome)
         await milan.catch_up(rome)

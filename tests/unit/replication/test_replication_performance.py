@@ -105,8 +105,8 @@ async def test_a_secondary_that_gets_less_cannot_ask_as_one_that_gets_all() -> N
         await follow(b, a)
         await follow(c, a, mode=Mode.PERFORMANCE)
         part = await a.leading()
-        assert part.standings.current is not None
-        question = wire.Compare("B", part.standings.current.epoch.id, b"", 0)
+        assert part.state_tracker.current is not None
+        question = wire.Compare("B", part.state_tracker.current.epoch.id, b"", 0)
         compare = a.world.ends["A", "a"].handlers[wire.COMPARE]
         with pytest.MonkeyPatch.context() as patched:
             patched.setattr(source, "fingerprints", lambda authority: {f"CA of {authority}"})
@@ -124,7 +124,7 @@ async def test_a_performance_primary_that_is_demoted_goes_on_serving_and_its_oth
         await in_step(c, a)
         await (await a.leading()).transitions.demote(Mode.PERFORMANCE)
         part = await a.leading()
-        assert not part.standings.closed
+        assert not part.state_tracker.closed
         part.check_whole()
         with pytest.raises(Unavailable, match="not connected to one"):
             await write_there(a, Batch(puts=(Put(secret_key("x"), b"2"),)))
@@ -149,7 +149,7 @@ async def test_an_end_for_one_kind_of_secondaries_is_none_for_the_other() -> Non
         await in_step(c, a)
         assert await b.value("x") is None
         await transitions.disable(Mode.DR)
-        assert a.parts["a"].standings.current is None
+        assert a.parts["a"].state_tracker.current is None
 
 
 @virtual

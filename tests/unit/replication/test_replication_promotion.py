@@ -25,7 +25,7 @@ def retained(cluster: ReplicatingCluster) -> dict[bytes, bytes | None]:
 
 
 def has(cluster: ReplicatingCluster, name: str) -> bool:
-    return cluster.parts["a"].standings.whole and cluster.nodes["a"].state.get(secret_key(name)) is not None
+    return cluster.parts["a"].state_tracker.whole and cluster.nodes["a"].state.get(secret_key(name)) is not None
 
 
 def journaled(cluster: ReplicatingCluster) -> set[bytes]:
@@ -59,16 +59,16 @@ async def interrupt_copy(secondary: ReplicatingCluster, primary: ReplicatingClus
         await (await primary.leader()).propose(Batch(puts=puts), timeout_s=10)
     primary.parts["a"].source.begin()
     primary.world.cut -= apart
-    while secondary.parts["a"].standings.whole:  # noqa: ASYNC110 - finer than `until`, to stop mid-copy
+    while secondary.parts["a"].state_tracker.whole:  # noqa: ASYNC110 - finer than `until`, to stop mid-copy
         await asyncio.sleep(0.001)
     primary.world.cut |= apart
     await asyncio.sleep(1)
-    assert not secondary.parts["a"].standings.whole
+    assert not secondary.parts["a"].state_tracker.whole
 
 
 def is_rolled_back(cluster: ReplicatingCluster) -> bool:
     state = cluster.nodes["a"].state
-    if not cluster.parts["a"].standings.whole or undo.names(state):
+    if not cluster.parts["a"].state_tracker.whole or undo.names(state):
         return False
     return set(state.values([secret_key(f"{number}") for number in range(1500)])) == {bytes(100)}
 
@@ -204,7 +204,7 @@ async def leave_primary_during_copy(command: str) -> None:
                 await transitions.follow(c.parts["a"].site(), standing.epochs, "B", Batch())
             else:
                 await transitions.superseded(c.parts["a"].site(), standing.epochs, "B")
-                await transitions.put_away()
+                await transitions.retain_unsent()
         assert is_rolled_back(b)
 
 

@@ -50,7 +50,7 @@ class UsersEngine:
 def housekeeper(cluster: ConnectedCluster) -> Housekeeper:
     replication = cluster.replication
     return cluster.housekeeper(
-        secondary=lambda: replication.standings.secondary, removed_mounts=RemovedMounts(replication)
+        secondary=lambda: replication.state_tracker.secondary, removed_mounts=RemovedMounts(replication)
     )
 
 

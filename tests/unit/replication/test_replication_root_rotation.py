@@ -17,7 +17,7 @@ from holdfast.storage.keyring import Keyring
 
 
 def standing(cluster: KeyedCluster) -> ReplicationState:
-    found = cluster.parts["a"].standings.current
+    found = cluster.parts["a"].state_tracker.current
     assert found is not None
     return found
 

@@ -19,25 +19,25 @@ def pending(*, cluster_id: str = "cluster", receiver: str = "node-2", seed: str 
 
 def test_the_receiver_of_the_request_gets_the_key() -> None:
     asked = pending()
-    wrapped = wrap(ROOT_KEY, asked.request, giver="node-1", receiver="node-2")
+    wrapped = wrap(ROOT_KEY, asked.request, sender="node-1", receiver="node-2")
     assert ROOT_KEY not in wrapped
-    assert asked.open(wrapped, giver="node-1") == ROOT_KEY
+    assert asked.open(wrapped, sender="node-1") == ROOT_KEY
 
 
 def test_a_request_is_answered_once() -> None:
     asked = pending()
-    wrapped = wrap(ROOT_KEY, asked.request, giver="node-1", receiver="node-2")
-    asked.open(wrapped, giver="node-1")
+    wrapped = wrap(ROOT_KEY, asked.request, sender="node-1", receiver="node-2")
+    asked.open(wrapped, sender="node-1")
     with pytest.raises(FailedPrecondition):
-        asked.open(wrapped, giver="node-1")
+        asked.open(wrapped, sender="node-1")
 
 
 def test_a_failure_spends_the_request() -> None:
     asked = pending()
     with pytest.raises(FailedPrecondition):
-        asked.open(b"", giver="node-1")
+        asked.open(b"", sender="node-1")
     with pytest.raises(FailedPrecondition):
-        asked.open(wrap(ROOT_KEY, asked.request, giver="node-1", receiver="node-2"), giver="node-1")
+        asked.open(wrap(ROOT_KEY, asked.request, sender="node-1", receiver="node-2"), sender="node-1")
 
 
 @pytest.mark.parametrize("changed", ["giver", "receiver", "cluster", "nonce", "key", "byte", "cut", "padded"])
@@ -52,7 +52,7 @@ def test_what_was_wrapped_for_anything_else_does_not_open(changed: str) -> None:
     wrapped = wrap(
         ROOT_KEY,
         request,
-        giver="node-3" if changed == "giver" else "node-1",
+        sender="node-3" if changed == "giver" else "node-1",
         receiver="node-3" if changed == "receiver" else "node-2",
     )
     if changed == "byte":
@@ -62,19 +62,19 @@ def test_what_was_wrapped_for_anything_else_does_not_open(changed: str) -> None:
     if changed == "padded":
         wrapped += b"\0"
     with pytest.raises(FailedPrecondition):
-        asked.open(wrapped, giver="node-1")
+        asked.open(wrapped, sender="node-1")
 
 
 def test_ids_that_run_into_each_other_are_distinguished() -> None:
     asked = pending(receiver="bc")
     with pytest.raises(FailedPrecondition):
-        asked.open(wrap(ROOT_KEY, asked.request, giver="a", receiver="bc"), giver="ab")
+        asked.open(wrap(ROOT_KEY, asked.request, sender="a", receiver="bc"), sender="ab")
 
 
 def test_a_public_key_that_makes_a_known_secret_is_refused() -> None:
     request = KeyRequest(cluster_id="cluster", nonce=bytes(16), public_key=bytes(32))
     with pytest.raises(InvalidArgument):
-        wrap(ROOT_KEY, request, giver="node-1", receiver="node-2")
+        wrap(ROOT_KEY, request, sender="node-1", receiver="node-2")
 
 
 def test_the_private_key_is_not_shown_copied_or_stored() -> None:

@@ -174,7 +174,7 @@ async def test_no_object_on_the_heap_refers_to_a_key_or_share_after_sealing() ->
         gc.collect()
         assert manager._keys is None
         assert manager._progress is not None
-        assert manager._progress._given == {}
+        assert manager._progress._submitted == {}
         holders = [holder for holder in gc.get_referrers(root_key) if holder is not globals()]
         assert not [holder for holder in holders if type(holder).__module__.startswith("holdfast")]
         assert config.wrapped_root_key  # what is stored stays

@@ -44,10 +44,10 @@ async def rekeying(*, wait_s: float = 60.0) -> AsyncIterator[tuple[LocalConsensu
 async def give_all(ceremony: Rekey, shares: Shares) -> NewShares:
     status = await ceremony.status()
     for number, text in enumerate(shares.texts[: shares.threshold - 1], 1):
-        step = await ceremony.give(status.nonce, text)
+        step = await ceremony.submit_share(status.nonce, text)
         assert isinstance(step, rekey.RekeyStatus)
         assert step.progress == number
-    made = await ceremony.give(status.nonce, shares.texts[shares.threshold - 1])
+    made = await ceremony.submit_share(status.nonce, shares.texts[shares.threshold - 1])
     assert isinstance(made, NewShares)
     return made
 
@@ -75,7 +75,7 @@ async def test_until_the_new_shares_are_verified_the_old_ones_unseal() -> None:
         manager.seal("test")
         await unsealed(manager, shares)
         with pytest.raises(FailedPrecondition, match="await verification"):
-            await ceremony.give((await ceremony.status()).nonce, shares.texts[0])
+            await ceremony.submit_share((await ceremony.status()).nonce, shares.texts[0])
         with pytest.raises(InvalidArgument, match="nonce"):
             await ceremony.verify((await ceremony.status()).nonce, made.texts[0])
         with pytest.raises(ShareRejected):
@@ -117,9 +117,9 @@ async def test_shares_that_could_not_be_answered_in_time_are_not_made() -> None:
         began = await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
         before = consensus.records[SEAL_KEY]
         for text in shares.texts[:2]:
-            await ceremony.give(began.nonce, text, answer_by=0.0)
+            await ceremony.submit_share(began.nonce, text, deadline=0.0)
         with pytest.raises(Unavailable, match="no shares were generated"):
-            await ceremony.give(began.nonce, shares.texts[2], answer_by=0.0)
+            await ceremony.submit_share(began.nonce, shares.texts[2], deadline=0.0)
         assert consensus.records[SEAL_KEY] == before
 
 
@@ -129,12 +129,12 @@ async def test_one_rekey_at_a_time_and_a_cancelled_one_leaves_nothing() -> None:
         began = await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
         with pytest.raises(FailedPrecondition, match=began.nonce):
             await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
-        await ceremony.give(began.nonce, shares.texts[0])
+        await ceremony.submit_share(began.nonce, shares.texts[0])
         with pytest.raises(InvalidArgument, match="nonce"):
             await ceremony.cancel("00")
         await ceremony.cancel(began.nonce)
         assert set(consensus.records) == before
-        for call in (ceremony.cancel(), ceremony.give(began.nonce, shares.texts[0])):
+        for call in (ceremony.cancel(), ceremony.submit_share(began.nonce, shares.texts[0])):
             with pytest.raises(FailedPrecondition, match="no rekey is in progress"):
                 await call
         again = await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
@@ -162,11 +162,11 @@ async def test_a_node_that_is_sealed_or_does_not_lead_takes_no_share() -> None:
         began = await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
         consensus.set_role(Role.FOLLOWER, leader_id="node-2")
         with pytest.raises(NotLeader):
-            await ceremony.give(began.nonce, shares.texts[0])
+            await ceremony.submit_share(began.nonce, shares.texts[0])
         consensus.set_role(Role.LEADER)
         manager.seal("test")
         with pytest.raises(Sealed):
-            await ceremony.give(began.nonce, shares.texts[0])
+            await ceremony.submit_share(began.nonce, shares.texts[0])
 
 
 async def test_another_way_to_the_root_key_makes_new_shares_and_a_wrong_key_none() -> None:
@@ -276,26 +276,26 @@ async def test_a_threshold_of_shares_makes_a_root_token_for_whoever_has_the_otp(
         assert bool(began.otp) is not own
         otp = otp or began.otp
         for text in shares.texts[:2]:
-            step = await ceremony.give(began.nonce, text)
+            step = await ceremony.submit_share(began.nonce, text)
             assert (step.complete, step.encoded, step.otp) == (False, "", "")
             assert await Transaction(consensus, manager.barrier).get("local/token/test") is None
-        done = await ceremony.give(began.nonce, shares.texts[4])
+        done = await ceremony.submit_share(began.nonce, shares.texts[4])
         assert token_in(done.encoded, otp) == TOKEN
         assert await Transaction(consensus, manager.barrier).get("local/token/test") == b"entry"
         assert (await ceremony.status()).nonce == ""
         with pytest.raises(FailedPrecondition, match="no root token generation"):
-            await ceremony.give(began.nonce, shares.texts[4])
+            await ceremony.submit_share(began.nonce, shares.texts[4])
 
 
 async def test_a_generation_goes_on_under_the_next_leader_and_its_shares_are_given_again() -> None:
     async with rekeying() as (consensus, manager, shares, _):
         first = root_of(consensus, manager)
         began = await first.init(otp="", recipients=None)
-        await first.give(began.nonce, shares.texts[0])
+        await first.submit_share(began.nonce, shares.texts[0])
         second = root_of(consensus, manager)
         assert await second.status() == generate_root.RootStatus(required=3, nonce=began.nonce, progress=0)
         for text in shares.texts[1:4]:
-            done = await second.give(began.nonce, text)
+            done = await second.submit_share(began.nonce, text)
         assert token_in(done.encoded, began.otp) == TOKEN
 
 
@@ -306,10 +306,10 @@ async def test_forged_shares_make_no_token() -> None:
         forged = decode(shares.texts[0])
         core = bytes((forged.core[0] ^ 1,)) + forged.core[1:]
         text = type(forged)(set_id=forged.set_id, threshold=forged.threshold, core=core).encode()
-        await ceremony.give(began.nonce, text)
-        await ceremony.give(began.nonce, shares.texts[1])
+        await ceremony.submit_share(began.nonce, text)
+        await ceremony.submit_share(began.nonce, shares.texts[1])
         with pytest.raises(ShareRejected) as refused:
-            await ceremony.give(began.nonce, shares.texts[2])
+            await ceremony.submit_share(began.nonce, shares.texts[2])
         assert refused.value.details == {"kind": "wrong_set"}
         assert await Transaction(consensus, manager.barrier).get("local/token/test") is None
         assert (await ceremony.status()).progress == 0
@@ -320,10 +320,10 @@ async def test_a_token_whose_outcome_is_unknown_is_not_shown() -> None:
         ceremony = root_of(consensus, manager, wait_s=0.6)
         began = await ceremony.init(otp="", recipients=None)
         for text in shares.texts[:2]:
-            await ceremony.give(began.nonce, text)
+            await ceremony.submit_share(began.nonce, text)
         consensus.fail_next(*[Fault.LATE] * 100)
         with pytest.raises(OutcomeUnknown):
-            await ceremony.give(began.nonce, shares.texts[2])
+            await ceremony.submit_share(began.nonce, shares.texts[2])
 
 
 @pytest.mark.parametrize("otp", ["short", "é" * 47, "\n" * 47])

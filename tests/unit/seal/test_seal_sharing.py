@@ -284,7 +284,7 @@ async def test_what_was_not_asked_for_twice_delivered_late_or_wrong_does_not_uns
             return request
 
         async def deliver(giver: Node, request: KeyRequest, key: bytes) -> None:
-            wrapped = wrap(key, request, giver=giver.name, receiver="node-2")
+            wrapped = wrap(key, request, sender=giver.name, receiver="node-2")
             payload = msgspec.msgpack.encode(Delivery(request.nonce, wrapped))
             await giver.port.call("node-2", DELIVER_CALL, payload, timeout_s=1)
 

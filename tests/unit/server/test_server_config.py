@@ -423,6 +423,6 @@ def test_auto_with_a_provider_is_taken_and_its_files_start_at_the_folder_of_the_
     seal = parse(yaml.safe_dump(config), FILE).seal
     assert seal.providers["hsm"] == Pkcs11Credentials(module="/usr/lib/hsm.so", pin_file=str(FILE.parent / "pin"))
     assert seal.check_interval_s == 5
-    assert not seal.asks_peers
+    assert not seal.unseals_from_peers
     shares = msgspec.structs.replace(seal, share_with_peers=True)
-    assert shares.asks_peers
+    assert shares.unseals_from_peers

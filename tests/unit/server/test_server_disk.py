@@ -27,7 +27,7 @@ class Unsealed(LocalConsensus):
         super().__init__(node_id, role=Role.FOLLOWER, leader_id=NAMES[0])
         self._others = others
 
-    def low_on_room(self) -> frozenset[str]:
+    def low_on_disk(self) -> frozenset[str]:
         return frozenset(
             name for name, other in self._others.items() if other.says_low_on_room and name != self.node_id
         )
@@ -66,7 +66,7 @@ class Disks:
         self.transfers.append(target)
         return target
 
-    async def look(self) -> None:
+    async def measure(self) -> None:
         for name in reversed(NAMES):
             await self.watches[name].step()
 
@@ -96,21 +96,21 @@ Run = Callable[[Callable[[Disks], Awaitable[None]]], None]
 
 def test_nothing_more_is_stored_while_a_majority_has_no_room(on_disks: Run) -> None:
     async def story(disks: Disks) -> None:
-        await disks.look()
+        await disks.measure()
         disks.leader.check()
         disks.free["node-2"] = 99
-        await disks.look()
+        await disks.measure()
         disks.leader.check()  # two of three have room: the cluster can do without one
         disks.free["node-3"] = 99
-        await disks.look()
+        await disks.measure()
         with pytest.raises(NoSpace, match="node-2, node-3"):
             disks.leader.check()
         disks.free["node-2"] = 105
-        await disks.look()
+        await disks.measure()
         with pytest.raises(NoSpace):
             disks.leader.check()  # a little room is none yet
         disks.free["node-2"] = 111
-        await disks.look()
+        await disks.measure()
         disks.leader.check()
 
     on_disks(story)
@@ -133,10 +133,10 @@ def test_a_node_looks_more_often_while_little_is_free_and_its_leader_knows_at_on
 def test_a_leader_without_room_hands_leadership_to_a_node_that_has_some(on_disks: Run) -> None:
     async def story(disks: Disks) -> None:
         disks.free["node-1"] = disks.free["node-2"] = 50
-        await disks.look()
+        await disks.measure()
         assert not disks.transfers, "equal disks fill within the same second"
-        await disks.look()
-        await disks.look()
+        await disks.measure()
+        await disks.measure()
         with pytest.raises(NoSpace):
             disks.leader.check()
         assert disks.transfers == ["node-3"], "once: each attempt holds up proposals"
@@ -149,11 +149,11 @@ def test_the_reserve_covers_the_disks_of_audit_files(on_disks: Run, tmp_path: Pa
         disks.folders = [tmp_path / "audit"]
         disks.free["audit"] = 99
         with capture_logs() as logs:
-            await disks.look()
+            await disks.measure()
         assert (logs[-1]["event"], logs[-1]["folder"]) == ("disk_low", str(tmp_path / "audit"))
         with pytest.raises(NoSpace, match="on node-1,"):
             disks.leader.check_here()
-        assert disks.leader.room_bytes == -1
+        assert disks.leader.available_bytes == -1
 
     on_disks(story)
 

@@ -131,7 +131,7 @@ async def test_what_cannot_be_a_share_or_a_nonce_is_refused(nonce: str, share: s
 
 
 async def test_unknown_clients_are_slowed_down_and_who_has_a_token_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(actions, "STRANGERS_PER_MINUTE", 3)
+    monkeypatch.setattr(actions, "UNAUTHENTICATED_PER_MINUTE", 3)
     async with serving_node() as node:
         for _ in range(3):
             await node.call(node.keys.RekeyStatus, pb.RekeyStatusRequest())

@@ -38,7 +38,7 @@ def stopped(folder: Path, node_id: str, count: int) -> Path:
         for entry in entries_of(journal.last, *[put(b"k", b"%d" % n) for n in range(count)], term=1):
             journal.append(entry)
         journal.setCurrentTerm(1, None)
-        journal.vouch()
+        journal.mark_log_complete()
         journal.note_founded()
         journal.sync()
         store.close()

@@ -18,7 +18,7 @@ from support.snapshot_files import metadata_of
 from holdfast.client.local_node import free_ports
 from holdfast.proto.errors import Unavailable
 from holdfast.server.snapshots.s3 import S3Target
-from holdfast.server.snapshots.snapshot_config import S3Settings, SnapshotSettings, placed, problems
+from holdfast.server.snapshots.snapshot_config import S3Settings, SnapshotSettings, problems, resolve_paths
 from holdfast.server.snapshots.targets import FolderTarget, Stored, Target, name_of, newest_first, outdated, read_name
 
 CLUSTER = "8a7f0011-0000-4000-8000-000000000000"
@@ -169,10 +169,10 @@ def test_settings_that_cannot_be_meant_are_refused_by_name(settings: SnapshotSet
 def test_good_settings_pass_and_paths_begin_at_the_file(tmp_path: Path) -> None:
     settings = SnapshotSettings(target="backups", interval="6h", keep_for="30d")
     assert not problems(settings)
-    found = placed(settings, tmp_path)
+    found = resolve_paths(settings, tmp_path)
     assert found is not None
     assert found.target == str(tmp_path / "backups")
-    bucket = placed(SnapshotSettings(target="s3://bucket/a/b/"), tmp_path)
+    bucket = resolve_paths(SnapshotSettings(target="s3://bucket/a/b/"), tmp_path)
     assert bucket is not None
     assert bucket.bucket == ("bucket", "a/b")
 

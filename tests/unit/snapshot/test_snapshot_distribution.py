@@ -262,7 +262,7 @@ async def test_a_disk_that_fills_while_a_file_comes_keeps_room_for_the_node(
             came.append(size)
             raise Overloaded("free up disk space")
 
-        monkeypatch.setattr(node.spool, "check_room", full)
+        monkeypatch.setattr(node.spool, "check_disk_space", full)
         with pytest.raises(Overloaded, match="free up disk space"):
             await node.fetch(SHA256, ["b"])
         assert len(came) == 1, "it is looked at before the first part is written"

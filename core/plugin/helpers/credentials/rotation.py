@@ -54,7 +54,7 @@ class Rotated(msgspec.Struct, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return f"<{type(self).__name__}>"
 
-    def holding(self, password: str, now: float) -> Self:
+    def with_password(self, password: str, now: float) -> Self:
         """Return the record after a successful rotation to `password`."""
         return msgspec.structs.replace(self, password=password, rotated=now, next_password="", tries=0, problem="")
 
@@ -111,7 +111,7 @@ class Rotation(Generic[R, S]):
         async def record(view: StorageView) -> None:
             stored = await find(view, path, self.kind)
             if stored is not None and stored.next_password == password:
-                self.schedule(view, name, stored, stored.holding(holds, now), now)
+                self.schedule(view, name, stored, stored.with_password(holds, now), now)
 
         async def forget(view: StorageView) -> None:
             stored = await find(view, path, self.kind)
@@ -144,7 +144,7 @@ class Rotation(Generic[R, S]):
         save(view, f"{self.folder}/{name}", after)
         view.put(due_at(after.due, self.folder, name), b"")
 
-    async def piece(self, context: PeriodicContext, view: StorageView, name: str) -> None:
+    async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Run one due step for an account.
 
         A password is always committed in an earlier step than the one that sets it.
@@ -176,7 +176,9 @@ class Rotation(Generic[R, S]):
             log.warning("static_role_rotation_failed", problem=cause.reason, tries=failed.tries, again_s=pause_s)
             return
         after = (
-            role.holding(password, now) if role.next_password else msgspec.structs.replace(role, tries=0, problem="")
+            role.with_password(password, now)
+            if role.next_password
+            else msgspec.structs.replace(role, tries=0, problem="")
         )
         settles = role.intended + LATE_S if role.next_password else 0
         self.schedule(view, name, role, msgspec.structs.replace(after, settles=settles), now)
@@ -220,7 +222,7 @@ class RootRotation(Generic[R]):
 
         return Response(act=Act(do=do, record=record, forget=forget))
 
-    async def piece(self, context: PeriodicContext, view: StorageView, name: str) -> None:
+    async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Finish an interrupted rotation."""
         path = f"{self.folder}/{name}"
         config = await find(view, path, self.kind)

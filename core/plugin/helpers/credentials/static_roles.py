@@ -33,7 +33,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
     def __init__(self, path: str, kind: type[R], name: str = "Name of the role.", *, tree: bool = False) -> None:
         super().__init__(path, kind, "static role", name, tree=tree)
         self._rotation = Rotation(path, kind, self._system, self._new, self._set)
-        self.piece = self._rotation.piece
+        self.run_step = self._rotation.run_step
 
     @abstractmethod
     async def _system(self, view: StorageView, role: R) -> S: ...
@@ -47,7 +47,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
     ) -> str | None: ...
 
     @abstractmethod
-    def _given(self, role: R, now: float) -> dict[str, Any]:
+    def _credentials_response(self, role: R, now: float) -> dict[str, Any]:
         """Return the response data for a credentials request."""
 
     def _account(self, role: R) -> str:
@@ -63,7 +63,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         """Read a role without its password, and with the error of a failing rotation."""
         role = await self.existing(ctx, view)
         problem = {"rotation_tries": role.tries, "rotation_problem": role.problem} if role.tries else {}
-        return Response(data={**self.shown(ctx.fields["name"], role), **problem})
+        return Response(data={**self.to_response(ctx.fields["name"], role), **problem})
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the account's current credentials."""
@@ -72,7 +72,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
             raise FailedPrecondition(
                 "the password has not been rotated yet, so Holdfast does not know it: see rotate-role/<name>"
             )
-        return Response(data=self._given(role, ctx.now.timestamp()))
+        return Response(data=self._credentials_response(role, ctx.now.timestamp()))
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create a role, which rotates its password, or update a role's schedule."""

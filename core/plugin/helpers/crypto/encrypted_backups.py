@@ -33,7 +33,7 @@ class BackupContext(Protocol):
     def compute(self) -> Compute: ...
 
 
-async def encrypt_backup(means: BackupContext, view: StorageView, path: str, kind: str, content: bytes) -> bytes:
+async def encrypt_backup(context: BackupContext, view: StorageView, path: str, kind: str, content: bytes) -> bytes:
     """Return an encrypted backup. Raises FailedPrecondition if the content is too large.
 
     path: the storage path of the mount's backup key, which is generated on first use.
@@ -41,10 +41,10 @@ async def encrypt_backup(means: BackupContext, view: StorageView, path: str, kin
     """
     key = await _key(view, path)
     if key is None:
-        key = means.random_bytes(_KEY_BYTES)
+        key = context.random_bytes(_KEY_BYTES)
         view.put(path, key)
-    nonce = means.random_bytes(_NONCE_BYTES)
-    packed = await means.compute(zlib.compress, content) if len(content) <= _UNPACKED_BYTES_MAX else content
+    nonce = context.random_bytes(_NONCE_BYTES)
+    packed = await context.compute(zlib.compress, content) if len(content) <= _UNPACKED_BYTES_MAX else content
     backup = _FORMAT + nonce + AESGCM(key).encrypt(nonce, packed, _FORMAT + kind.encode())
     if len(backup) > BACKUP_BYTES_MAX // 4 * 3:  # it is sent as base64
         raise FailedPrecondition("the object is too large for a backup: remove old versions first")

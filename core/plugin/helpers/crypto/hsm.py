@@ -36,7 +36,7 @@ class Hsm(Protocol):
         """Generate a non-exportable key. Return its public key in DER, or b"" for a symmetric key."""
         ...
 
-    async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:
+    async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:
         """Import a key in the format of `import_form`. It cannot be exported afterwards."""
         ...
 
@@ -68,7 +68,7 @@ class NoHsm:
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )
 
-    async def bring(self, label: str, which: bytes, kind: str, private: bytes) -> None:  # noqa: ARG002
+    async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:  # noqa: ARG002
         raise Unavailable(
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )

@@ -60,15 +60,15 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
                 "this version of the key has expired: rotate the key, or extend the version's expiration"
             )
 
-    def changed(self, given: Mapping[str, Any], now: datetime) -> Attributes:
+    def changed(self, value: Mapping[str, Any], now: datetime) -> Attributes:
         """Return the attributes updated from a request's parameters (`MEMBERS`)."""
         return msgspec.structs.replace(
             self,
-            enabled=self.enabled if given["enabled"] is None else given["enabled"],
-            not_before=_parse_time(given["not_before"], self.not_before),
-            expires=_parse_time(given["expires"], self.expires),
-            operations=given["operations"] or self.operations,
-            tags=self.tags if given["tags"] is None else given["tags"],
+            enabled=self.enabled if value["enabled"] is None else value["enabled"],
+            not_before=_parse_time(value["not_before"], self.not_before),
+            expires=_parse_time(value["expires"], self.expires),
+            operations=value["operations"] or self.operations,
+            tags=self.tags if value["tags"] is None else value["tags"],
             updated=now,
         )
 
@@ -83,7 +83,7 @@ def unix_s(moment: datetime | None) -> int | None:
     return None if moment is None else int(moment.timestamp())
 
 
-def _parse_time(given: int | None, otherwise: datetime | None) -> datetime | None:
-    if given is None:
+def _parse_time(value: int | None, otherwise: datetime | None) -> datetime | None:
+    if value is None:
         return otherwise
-    return datetime.fromtimestamp(given, UTC) if given else None
+    return datetime.fromtimestamp(value, UTC) if value else None

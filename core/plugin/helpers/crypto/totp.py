@@ -67,7 +67,7 @@ class Key(Redacted, frozen=True, kw_only=True):
         }
         return f"otpauth://totp/{label}?{urlencode(parameters, quote_via=quote)}"
 
-    def shown(self, pixels: int) -> dict[str, str]:
+    def to_response(self, pixels: int) -> dict[str, str]:
         """Return the enrollment data in Vault's format: the URL and, if `pixels` is nonzero, a QR code."""
         url = self.url()
         return {"url": url} | ({"barcode": base64.b64encode(_qr_code(url, pixels)).decode()} if pixels else {})
