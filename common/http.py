@@ -231,7 +231,7 @@ async def probe(address: str, port: int, host: str, target: str, *, tls: bool, l
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     name = f"[{host}]" if ":" in host else host
-    lines = (f"GET {target} HTTP/1.0", f"Host: {name}", f"User-Agent: {USER_AGENT}", "Accept: */*", "Connection: close")
+    lines = (f"GET {target} HTTP/1.1", f"Host: {name}", f"User-Agent: {USER_AGENT}", "Accept: */*", "Connection: close")
     received = b""
     with _translated():
         async with asyncio.timeout(limits.total_s):

@@ -10,7 +10,7 @@ from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import issuers, keys, records
+from holdfast.engines.pki import issuers, keys, name_constraints, records
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.issuance import (
@@ -18,13 +18,23 @@ from holdfast.engines.pki.issuance import (
     VALIDITY_FIELDS,
     format_certificate,
     format_private_key,
+    limit_to_issuer_expiry,
     read_time,
     urls_of,
 )
 from holdfast.engines.pki.issue_sign import CSR, ISSUER
 from holdfast.engines.pki.records import Certificate, Issuer, Key
-from holdfast.engines.pki.role import SUBJECT, flag
-from holdfast.engines.pki.x509_builder import SIGNATURE_BITS, CertificateTemplate, SigningCa, Subject, SubjectAltNames
+from holdfast.engines.pki.role import SUBJECT, check_signature_bits, flag
+from holdfast.engines.pki.x509_builder import (
+    LEGACY_ORDER,
+    SUBJECT_ORDERS,
+    VAULT_ORDER,
+    CertificateTemplate,
+    EncodedExtension,
+    SigningCa,
+    Subject,
+    SubjectAltNames,
+)
 from holdfast.proto.errors import InvalidArgument
 
 INTERNAL, EXPORTED, EXISTING = "internal", "exported", "existing"
@@ -41,19 +51,28 @@ _LIMITS: Mapping[str, Field] = {
     "max_path_length": Integer(
         "The maximum number of intermediate CAs below this CA. -1 means no limit.", minimum=-1, maximum=100, default=-1
     ),
-    "permitted_dns_domains": Texts("Name constraint: the DNS domains for which the CA may issue certificates."),
+    **name_constraints.FIELDS,
+    "key_usage": Texts("Key usages in addition to CertSign and CRLSign, such as DigitalSignature."),
     "not_before_duration": Duration("How far to backdate the certificate's notBefore.", default=30),
+}
+_SUBJECT: Mapping[str, Field] = {
+    **SUBJECT,
+    "subject_order": Text(
+        "The order of the subject's attributes: vault or legacy (as in Holdfast 0.2). Defaults to vault, unless an"
+        " issuer of the mount or the CSR has the same subject in the legacy order.",
+        choices=tuple(SUBJECT_ORDERS),
+    ),
 }
 REQUEST: Mapping[str, Field] = {
     **names.NAME_FIELDS,
-    **SUBJECT,
+    **_SUBJECT,
     **_KEY,
     **FORMAT,
     "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
 }
 ROOT: Mapping[str, Field] = {
     **names.NAME_FIELDS,
-    **SUBJECT,
+    **_SUBJECT,
     **_KEY,
     **FORMAT,
     **VALIDITY_FIELDS,
@@ -64,11 +83,16 @@ INTERMEDIATE: Mapping[str, Field] = {
     "csr": CSR,
     "issuer_ref": ISSUER,
     **names.NAME_FIELDS,
-    **SUBJECT,
+    **_SUBJECT,
     **FORMAT,
     **VALIDITY_FIELDS,
     **_LIMITS,
-    "use_csr_values": Boolean("Take the subject and the alternative names from the CSR.", default=False),
+    "use_csr_values": Boolean(
+        "Take the subject, alternative names, usages, constraints and other extensions from the CSR.", default=False
+    ),
+    "enforce_leaf_not_after_behavior": flag(
+        "Apply the issuer's leaf_not_after_behavior, instead of shortening the validity to that of the issuer."
+    ),
     "signature_bits": _KEY["signature_bits"],
     "use_pss": _KEY["use_pss"],
 }
@@ -81,14 +105,15 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
     plan = CertificateTemplate(
         public=keys.public_of(private),
-        subject=_subject(data),
+        subject=await _subject(view, data),
         names=_names(data),
         authority=True,
         serial=records.new_serial(ctx),
         path_length=_path_length(data),
         not_before=now - data["not_before_duration"],
         not_after=_ca_not_after(ctx, warnings),
-        permitted_dns=data["permitted_dns_domains"],
+        key_usage=certificates.usages(data["key_usage"]),
+        extensions=_name_constraints(data),
     )
     certificate = await ctx.compute(certificates.sign, plan, _self_signer(data, private))
     issuer_id = await issuers.add(ctx, view, certificate, key_id, data["issuer_name"])
@@ -111,7 +136,7 @@ async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
     data = ctx.data
     key_id, private = await _key(ctx, view)
     csr = await ctx.compute(
-        _build_csr, _subject(data), _names(data), _self_signer(data, private), data["add_basic_constraints"]
+        _build_csr, await _subject(view, data), _names(data), _self_signer(data, private), data["add_basic_constraints"]
     )
     pem = data["format"] != "der"
     body = {"csr": forms.pem(csr, "CERTIFICATE REQUEST") if pem else forms.to_base64(csr), "key_id": key_id}
@@ -141,27 +166,31 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     ca_cert = x509.load_der_x509_certificate(issuer.certificate)
     warnings: list[str] = []
     not_after, issuer_not_after = _ca_not_after(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
-    if not_after > issuer_not_after:
+    if data["enforce_leaf_not_after_behavior"]:
+        not_after = limit_to_issuer_expiry(issuer, not_after)
+    elif not_after > issuer_not_after:
         not_after = issuer_not_after
         warnings.append("the certificate's validity was shortened so that it expires with its issuer")
-    subject = _subject(data)
-    if not subject.common_name:
-        subject = msgspec.structs.replace(subject, common_name=names.csr_common_name(request))
+    subject = await _subject(
+        view, {**data, "common_name": data["common_name"] or names.csr_common_name(request)}, request
+    )
     if not (subject.common_name or subject.organization or data["use_csr_values"]):
         raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")
     plan = CertificateTemplate(
         public=keys.public_der(public),
         authority=True,
         serial=records.new_serial(ctx),
-        request=forms.csr_der(request) if data["use_csr_values"] else b"",
         subject=subject,
-        names=names.csr_sans(request) if data["use_csr_values"] else _names(data),
+        names=_names(data),
         path_length=_path_length(data, ca_cert),
         not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
         not_after=not_after,
-        permitted_dns=data["permitted_dns_domains"],
+        key_usage=certificates.usages(data["key_usage"]),
+        extensions=_name_constraints(data),
         urls=await urls_of(view, issuer_id, issuer),
     )
+    if data["use_csr_values"]:
+        plan = _with_csr_values(plan, request, data)
     authority = SigningCa(
         certificate=issuer.certificate,
         private=await records.load_private_key(view, issuer),
@@ -169,11 +198,36 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         pss=data["use_pss"],
     )
     certificate = await ctx.compute(certificates.sign, plan, authority)
+    name_constraints.check(certificate, issuer.chain)
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     body = format_certificate(data, certificate, issuer, None)
     if data["format"] != "der":  # as in Vault, the chain starts with the new CA
         body["ca_chain"] = [forms.pem(certificate), *body["ca_chain"]]
     return Response(data=body, warnings=(*warnings, *await _missing_url_warnings(view)))
+
+
+def _with_csr_values(
+    plan: CertificateTemplate, csr: x509.CertificateSigningRequest, data: Mapping[str, Any]
+) -> CertificateTemplate:
+    """Add the CSR's subject and extensions to a CA's template. The CSR can tighten constraints but not relax them."""
+    basic = name_constraints.extension_of(csr, x509.BasicConstraints)
+    lengths = [length for length in (plan.path_length, basic and basic.path_length) if length not in (None, -1)]
+    in_csr = name_constraints.extension_of(csr, x509.NameConstraints)
+    return msgspec.structs.replace(
+        plan,
+        request=forms.csr_der(csr),
+        names=names.csr_sans(csr),
+        path_length=min(lengths, default=-1),
+        key_usage=(*plan.key_usage, *certificates.usages(certificates.csr_key_usage(csr))),
+        extensions=(*certificates.copy_extensions(csr), *_name_constraints(data, in_csr)),
+    )
+
+
+def _name_constraints(
+    data: Mapping[str, Any], in_csr: x509.NameConstraints | None = None
+) -> tuple[EncodedExtension, ...]:
+    constraints = name_constraints.from_request(data, in_csr)
+    return (certificates.encode_extension(constraints, critical=True),) if constraints else ()
 
 
 async def generate_key(ctx: HandlerContext, view: StorageView) -> Response:
@@ -212,18 +266,33 @@ def _self_signer(data: Mapping[str, Any], private: bytes) -> SigningCa:
 
 
 def _signature_bits(data: Mapping[str, Any]) -> int:
-    if data["signature_bits"] not in SIGNATURE_BITS:
-        raise InvalidArgument("signature_bits must be 0, 256, 384 or 512", field="signature_bits")
+    check_signature_bits(data["signature_bits"])
     return int(data["signature_bits"])
 
 
-def _subject(data: Mapping[str, Any]) -> Subject:
-    return Subject(
+async def _subject(
+    view: StorageView, data: Mapping[str, Any], csr: x509.CertificateSigningRequest | None = None
+) -> Subject:
+    """Build a CA's subject. A reissued or cross-signed CA must keep its DN, or its certificates no longer chain."""
+    subject = Subject(
+        order=data["subject_order"] or VAULT_ORDER,
         common_name=data["common_name"],
         serial_number=data["serial_number"],
         user_ids=data["user_ids"],
         **{name: data[name] for name in SUBJECT},
     )
+    legacy = msgspec.structs.replace(subject, order=LEGACY_ORDER)
+    try:
+        name, legacy_name = certificates.name_of(subject), certificates.name_of(legacy)
+    except ValueError:  # signing reports the invalid attribute
+        return subject
+    if data["subject_order"] or name == legacy_name:
+        return subject
+    known = [csr.subject] if csr else []
+    for issuer_id in (await records.load_index(view)).issuers:
+        _, issuer = await records.resolve_issuer(view, issuer_id)
+        known.append(x509.load_der_x509_certificate(issuer.certificate).subject)
+    return legacy if legacy_name in known and name not in known else subject
 
 
 def _names(data: Mapping[str, Any]) -> SubjectAltNames:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any
 
 from holdfast.core.plugin import (
     Boolean,
@@ -16,6 +17,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.contract import Handler
+from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import PAGING
@@ -32,6 +34,7 @@ from holdfast.engines.pki.acme import paths as acme
 from holdfast.engines.pki.issue_sign import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.paths import managed_paths
+from holdfast.engines.pki.name_validation import check_patterns
 
 _DEFAULT = Text("The id or name of the new default issuer.")
 _CAPTURES = {
@@ -40,7 +43,7 @@ _CAPTURES = {
     "kind": "internal (generate a key), exported (generate a key and return it once) or existing (use key_ref).",
     "role": "The name of the role.",
     "serial": "The certificate's serial number.",
-    "request": "The OCSP request in base64.",
+    "request": "The OCSP request in base64 or base64url.",
 }
 
 
@@ -71,6 +74,12 @@ class PkiEngine:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke the certificate of a lease that has expired or was revoked."""
         await revoking.revoke_leased_certificate(context, view)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report stored roles with a pattern or template that can never match."""
+        async for name, stored in stored_records(view, "roles", role.Role):
+            for finding in revalidate(f"roles/{name}", check_patterns, stored):
+                yield finding
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""
@@ -109,19 +118,23 @@ def _signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> Oper
 
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
     """Create or replace a role."""
-    new_role = role.role_from_request(ctx.data)
-    ROLES.save(ctx, view, new_role)
-    return Response(data=role.role_to_response(new_role))
+    return await _save_role(ctx, view, ctx.data, await ROLES.find(ctx, view))
 
 
 async def _patch_role(ctx: HandlerContext, view: StorageView) -> Response:
     """Update only the role parameters that the request contains."""
     current = await ROLES.existing(ctx, view)
-    updated = role.role_from_request(
-        {name: getattr(current, name) for name in role.ROLE_FIELDS} | role.provided_fields(ctx.data)
-    )
-    ROLES.save(ctx, view, updated)
-    return Response(data=role.role_to_response(updated))
+    data = {name: getattr(current, name) for name in role.ROLE_FIELDS} | role.provided_fields(ctx.data)
+    return await _save_role(ctx, view, data, current)
+
+
+async def _save_role(
+    ctx: HandlerContext, view: StorageView, data: Mapping[str, Any], current: role.Role | None
+) -> Response:
+    new_role = role.role_from_request(data, current, await view.feature_level())
+    check_patterns(new_role)
+    ROLES.save(ctx, view, new_role)
+    return Response(data=role.role_to_response(new_role))
 
 
 _PUBLIC = (

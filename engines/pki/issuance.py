@@ -11,7 +11,7 @@ from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys, records
+from holdfast.engines.pki import keys, name_constraints, records
 from holdfast.engines.pki.records import Certificate, Issuer, Urls
 from holdfast.engines.pki.role import Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages
@@ -22,7 +22,9 @@ URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distributi
 FORMAT: Mapping[str, Field] = {
     "format": Text("The encoding of the returned certificates.", choices=("pem", "der", "pem_bundle"), default="pem"),
     "private_key_format": Text(
-        "The encoding of the private key: der (the key type's own format) or pkcs8.", choices=("der", "pkcs8")
+        "The structure of the private key: pkcs8, or the key type's own format (der or pem; `format` selects the"
+        " encoding).",
+        choices=("der", "pem", "pkcs8"),
     ),
     "remove_roots_from_chain": Boolean("Omit root certificates from ca_chain.", default=False),
 }
@@ -65,6 +67,7 @@ async def sign_and_store(
         pss=role.use_pss,
     )
     certificate = await ctx.compute(sign, plan, authority)
+    name_constraints.check(certificate, issuer.chain)
     if not role.no_store:
         record = Certificate(
             certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=not_after
@@ -143,10 +146,11 @@ async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
         "{{cluster_path}}": settings.path,
         "{{cluster_aia_path}}": settings.aia_path,
     }
-    if not (settings.path and settings.aia_path) and any("{{cluster" in url for url in _all_urls(urls)):
-        raise InvalidArgument(
-            "the URL templates use the mount's URL, which is not configured: write it to config/cluster"
-        )
+    for variable, parameter in (("{{cluster_path}}", "path"), ("{{cluster_aia_path}}", "aia_path")):
+        if not variables[variable] and any(variable in url for url in _all_urls(urls)):
+            raise InvalidArgument(
+                f"the URL templates use the mount's URL, which is not configured: write {parameter} to config/cluster"
+            )
     return Urls(
         **{name: tuple(_expand_template(url, variables) for url in getattr(urls, name)) for name in URLS},
         templating=True,

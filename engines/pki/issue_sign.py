@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Any
 
 import msgspec
-from cryptography import x509
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.folder import Folder
@@ -14,8 +13,16 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki.issuance import FORMAT, VALIDITY_FIELDS, sign_and_store
-from holdfast.engines.pki.role import ANY_KEY, VERBATIM, Role, role_to_response
-from holdfast.engines.pki.x509_builder import CertificateTemplate
+from holdfast.engines.pki.role import (
+    ANY_KEY,
+    JSON_OR_CSR,
+    ROLE_FIELDS,
+    VERBATIM,
+    Role,
+    check_signature_bits,
+    role_to_response,
+)
+from holdfast.engines.pki.x509_builder import CertificateTemplate, copy_extensions, csr_key_usage
 from holdfast.proto.errors import InvalidArgument
 
 ISSUE: Mapping[str, Field] = {**names.NAME_FIELDS, **VALIDITY_FIELDS, **FORMAT}
@@ -27,22 +34,18 @@ SIGN_VERBATIM: Mapping[str, Field] = {
     "issuer_ref": ISSUER,
     **VALIDITY_FIELDS,
     **FORMAT,
-    "key_usage": Texts("The key usages of the certificate.", default=VERBATIM.key_usage),
-    "ext_key_usage": Texts("The extended key usages of the certificate."),
-    "ext_key_usage_oids": Texts("Additional extended key usages, as OIDs."),
+    "key_usage": Texts("The key usages, unless the CSR has its own.", default=VERBATIM.key_usage),
+    "ext_key_usage": Texts("The extended key usages, unless the CSR has its own."),
+    "ext_key_usage_oids": Texts("Additional extended key usages as OIDs, unless the CSR has its own."),
+    "signature_bits": ROLE_FIELDS["signature_bits"],
+    "use_pss": ROLE_FIELDS["use_pss"],
 }
 
-_ISSUER_CONTROLLED_EXTENSIONS = {  # extensions that are never copied from a CSR
-    x509.BasicConstraints.oid,
-    x509.KeyUsage.oid,
-    x509.ExtendedKeyUsage.oid,
-    x509.SubjectKeyIdentifier.oid,
-    x509.AuthorityKeyIdentifier.oid,
-    x509.AuthorityInformationAccess.oid,
-    x509.CRLDistributionPoints.oid,
-    x509.FreshestCRL.oid,
-    x509.NameConstraints.oid,
-}
+_VERBATIM_FROM_REQUEST = ("issuer_ref", "ext_key_usage", "ext_key_usage_oids", "signature_bits", "use_pss")
+_VERBATIM_FROM_ROLE = (
+    *("issuer_ref", "ttl", "max_ttl", "not_before_duration"),
+    *("generate_lease", "no_store", "basic_constraints_valid_for_non_ca"),
+)
 
 
 class _Roles(Folder[Role]):
@@ -79,7 +82,9 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     check_key(role, *keys.type_and_bits(public))
     requested_sans, cn = names.parse_requested_sans(data), data["common_name"]
     if role.use_csr_common_name:
-        cn = names.csr_common_name(request)
+        cn = names.csr_common_name(request) or cn
+    if role.serial_number_source == JSON_OR_CSR and not data["serial_number"]:
+        data = {**data, "serial_number": names.csr_serial_number(request)}
     if role.use_csr_sans:
         requested_sans = names.csr_sans(request)
     cn = names.common_name(role, cn, ctx.caller)
@@ -90,21 +95,18 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
     """Sign a CSR with its own subject and extensions, without checking its names."""
-    overrides = {name: ctx.data[name] for name in ("issuer_ref", "key_usage", "ext_key_usage", "ext_key_usage_oids")}
+    check_signature_bits(ctx.data["signature_bits"])
+    overrides = {name: ctx.data[name] for name in _VERBATIM_FROM_REQUEST}
     if ctx.fields.get("role"):
         role = await ROLES.load(ctx, view)
-        overrides |= {
-            name: getattr(role, name) for name in ("issuer_ref", "ttl", "max_ttl", "generate_lease", "no_store")
-        }
+        overrides |= {name: getattr(role, name) for name in _VERBATIM_FROM_ROLE}
     request = forms.read_csr(ctx.data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
-    copied_extensions = tuple(
-        (extension.oid.dotted_string, extension.critical, extension.value.public_bytes())
-        for extension in request.extensions
-        if extension.oid not in _ISSUER_CONTROLLED_EXTENSIONS
+    overrides["key_usage"] = csr_key_usage(request) or ctx.data["key_usage"]
+    plan = CertificateTemplate(
+        public=keys.public_der(public), request=forms.csr_der(request), extensions=copy_extensions(request)
     )
-    plan = CertificateTemplate(public=keys.public_der(public), request=forms.csr_der(request), taken=copied_extensions)
     return await sign_and_store(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), plan)
 
 

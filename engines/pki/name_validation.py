@@ -11,11 +11,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import idna
+import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Caller, Field, Text, Texts
 from holdfast.core.plugin.forms import matches
-from holdfast.core.plugin.helpers.identity_templates import filled
+from holdfast.core.plugin.helpers.identity_templates import check_template, expand
 from holdfast.engines.pki.role import SUBJECT, Role
 from holdfast.engines.pki.x509_builder import Subject, SubjectAltNames
 from holdfast.proto.errors import InvalidArgument
@@ -73,7 +74,7 @@ def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, re
         raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
     if requested.ips and not role.allow_ip_sans:
         raise InvalidArgument("IP addresses are not allowed by this role", field="ip_sans")
-    uris = [filled(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]
+    uris = [expand(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]
     _check_each("uri_sans", requested.uris, [pattern for pattern in uris if pattern is not None])
     _check_each(
         "other_sans",
@@ -98,7 +99,7 @@ def subject(role: Role, data: Mapping[str, Any], cn: str) -> Subject:
     _check_each("serial_number", [serial] if serial else [], role.allowed_serial_numbers)
     _check_each("user_ids", users, role.allowed_user_ids)
     attributes = {name: getattr(role, name) for name in SUBJECT}
-    return Subject(common_name=cn, serial_number=serial, user_ids=users, **attributes)
+    return Subject(order=role.subject_order, common_name=cn, serial_number=serial, user_ids=users, **attributes)
 
 
 def parse_requested_sans(data: Mapping[str, Any]) -> SubjectAltNames:
@@ -119,6 +120,33 @@ def parse_requested_sans(data: Mapping[str, Any]) -> SubjectAltNames:
     )
 
 
+def check_patterns(role: Role) -> None:
+    """Raise InvalidArgument if the role contains a pattern or template that can never match."""
+    for field in ("allowed_uri_sans", "allowed_other_sans", "allowed_serial_numbers", "allowed_user_ids"):
+        for pattern in getattr(role, field):
+            check_template(field, pattern, enabled=getattr(role, f"{field}_template", None))
+    if not all(pattern == "*" or _OTHER.fullmatch(pattern) for pattern in role.allowed_other_sans):
+        raise InvalidArgument("each entry of allowed_other_sans must be * or OID;UTF8:TEXT", field="allowed_other_sans")
+    if role.allow_any_name:  # allowed_domains is not consulted
+        return
+    samples = [
+        check_template("allowed_domains", domain, enabled=role.allowed_domains_template)
+        for domain in role.allowed_domains
+    ]
+    for domain, sample in zip(role.allowed_domains, samples, strict=True):
+        if "*" not in domain and sample == domain:
+            continue
+        # Roles often list *.example.com beside example.com. That is harmless if the role allows the wildcard anyway.
+        parent = sample.removeprefix("*.")
+        reduced = msgspec.structs.replace(role, allowed_domains=(sample, parent) if parent in samples else (sample,))
+        if not any(_allowed(reduced, name, Caller()) for name in (sample, f"a.{sample}", sample.replace("*", "a"))):
+            raise InvalidArgument(
+                "an entry of allowed_domains can never match: * needs allow_glob_domains=true, a template needs"
+                " allow_bare_domains or allow_subdomains, and the rest of the entry must be valid in a host name",
+                field="allowed_domains",
+            )
+
+
 def _allowed(role: Role, name: str, caller: Caller) -> bool:
     name = to_idna(name).lower()
     user, at, host = name.rpartition("@")
@@ -132,7 +160,7 @@ def _allowed(role: Role, name: str, caller: Caller) -> bool:
     base = wildcard["rest"] if wildcard else host
     if "*" in base or (at and wildcard):  # only one wildcard, in the first label of a host name
         return False
-    if role.enforce_hostnames and not _HOST.fullmatch(base):
+    if role.enforce_hostnames and ("_" in host or not _HOST.fullmatch(base)):
         return False
     if role.allow_any_name:
         return True
@@ -147,7 +175,7 @@ def _allowed(role: Role, name: str, caller: Caller) -> bool:
         and _matches_domain(role, (display_name,), name, base, bare=True, wild=bool(wildcard))
     ):
         return True
-    domains = [filled(domain, caller) if role.allowed_domains_template else domain for domain in role.allowed_domains]
+    domains = [expand(domain, caller) if role.allowed_domains_template else domain for domain in role.allowed_domains]
     normalized = tuple(to_idna(domain).lower() for domain in domains if domain)
     if _matches_domain(role, normalized, name, base, bare=role.allow_bare_domains, wild=bool(wildcard)):
         return True
@@ -196,7 +224,16 @@ def to_idna(name: str) -> str:
 
 def csr_common_name(request: x509.CertificateSigningRequest) -> str:
     """Return a CSR's common name, or "" if it has none."""
-    attributes = request.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+    return _csr_attribute(request, x509.NameOID.COMMON_NAME)
+
+
+def csr_serial_number(request: x509.CertificateSigningRequest) -> str:
+    """Return the serialNumber attribute of a CSR's subject, or "" if it has none."""
+    return _csr_attribute(request, x509.NameOID.SERIAL_NUMBER)
+
+
+def _csr_attribute(request: x509.CertificateSigningRequest, oid: x509.ObjectIdentifier) -> str:
+    attributes = request.subject.get_attributes_for_oid(oid)
     return str(attributes[0].value) if attributes else ""
 
 

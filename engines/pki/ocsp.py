@@ -23,8 +23,8 @@ CONTENT_TYPE = "application/ocsp-response"
 
 
 async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
-    """Respond to an OCSP request, sent in the body or as base64 in the path."""
-    text = ctx.fields.get("request", "")
+    """Respond to an OCSP request, sent in the body or as base64 or base64url in the path."""
+    text = ctx.fields.get("request", "").replace("_", "/").replace("-", "+")
     try:
         request_der: bytes = ctx.data.get("request") or base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
         request = ocsp.load_der_ocsp_request(request_der)

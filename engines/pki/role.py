@@ -8,14 +8,15 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Text, Texts
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.certificate_policies import PolicyIdentifiers
 from holdfast.engines.pki.records import Record
-from holdfast.engines.pki.x509_builder import SIGNATURE_BITS
+from holdfast.engines.pki.x509_builder import LEGACY_ORDER, SIGNATURE_BITS, SUBJECT_ORDERS, VAULT_ORDER
 from holdfast.proto.errors import InvalidArgument
 
 ANY_KEY = "any"
+JSON_ONLY, JSON_OR_CSR = "json", "json-csr"
 
 
 def flag(help_: str, *, default: bool = False) -> Boolean:
@@ -76,6 +77,16 @@ ROLE_FIELDS: Mapping[str, Field] = {
     "use_csr_common_name": flag("Take the common name from the CSR.", default=True),
     "use_csr_sans": flag("Take the subject alternative names from the CSR.", default=True),
     **SUBJECT,
+    "subject_order": Text(
+        "The order of the subject's attributes: vault (the default for new roles) or legacy (as in Holdfast 0.2). If"
+        " omitted, an existing role keeps its order.",
+        choices=tuple(SUBJECT_ORDERS),
+    ),
+    "serial_number_source": Text(
+        "The source of the subject's serialNumber: json (the serial_number parameter) or json-csr (the parameter, or"
+        " else the CSR; the default for new roles). If omitted, an existing role keeps its source.",
+        choices=(JSON_ONLY, JSON_OR_CSR),
+    ),
     "generate_lease": flag(
         "Attach a lease to each certificate, and revoke the certificate with its lease. Thousands of leases"
         " are expensive."
@@ -95,7 +106,7 @@ ROLE_FIELDS: Mapping[str, Field] = {
 
 
 class Role(Record, frozen=True, kw_only=True):
-    """A stored role. MEMBERS describes the fields."""
+    """A stored role. ROLE_FIELDS describes the fields. The defaults apply to roles that earlier releases stored."""
 
     issuer_ref: str = "default"
     ttl: int = 0
@@ -138,6 +149,8 @@ class Role(Record, frozen=True, kw_only=True):
     province: tuple[str, ...] = ()
     street_address: tuple[str, ...] = ()
     postal_code: tuple[str, ...] = ()
+    subject_order: str = LEGACY_ORDER
+    serial_number_source: str = JSON_ONLY
     generate_lease: bool = False
     no_store: bool = False
     require_cn: bool = True
@@ -163,17 +176,36 @@ VERBATIM = Role(
 """The permissive role that sign-verbatim uses."""
 
 
-def role_from_request(data: Mapping[str, Any]) -> Role:
-    """Build a role from request parameters. Raise InvalidArgument if they are invalid."""
-    role = Role(**{name: data[name] for name in ROLE_FIELDS} | {"key_type": data["key_type"] or keys.DEFAULT_KEY_TYPE})
+_SUBJECT_RULES = {"subject_order": VAULT_ORDER, "serial_number_source": JSON_OR_CSR}
+"""The defaults for new roles of the parameters that releases before 0.3 ignore."""
+
+
+def role_from_request(data: Mapping[str, Any], current: Role | None, level: FeatureLevel) -> Role:
+    """Build a role from request parameters. Raise InvalidArgument if they are invalid.
+
+    current: the role that is replaced. It keeps issuing the same DN unless the request says otherwise.
+    """
+    values = {name: data[name] for name in ROLE_FIELDS} | {"key_type": data["key_type"] or keys.DEFAULT_KEY_TYPE}
+    for name, default in _SUBJECT_RULES.items():
+        legacy = getattr(Role(), name)
+        inherited = getattr(current, name) if current else default if level >= FeatureLevel.V0_3 else legacy
+        values[name] = values[name] or inherited
+        if values[name] != legacy:
+            level.require(FeatureLevel.V0_3, f"{name}={values[name]}")
+    role = Role(**values)
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
-    if role.signature_bits not in SIGNATURE_BITS:
-        raise InvalidArgument("signature_bits must be 0, 256, 384 or 512", field="signature_bits")
+    check_signature_bits(role.signature_bits)
     if role.generate_lease and role.no_store:
         raise InvalidArgument("no_store and generate_lease cannot both be true: choose one", field="no_store")
     bits = role.key_bits if role.key_type == ANY_KEY else keys.resolve_key_bits(role.key_type, role.key_bits)
     return msgspec.structs.replace(role, key_bits=bits)
+
+
+def check_signature_bits(bits: int) -> None:
+    """Raise InvalidArgument unless a signature hash of this size is supported."""
+    if bits not in SIGNATURE_BITS:
+        raise InvalidArgument("signature_bits must be 0, 256, 384 or 512", field="signature_bits")
 
 
 def role_to_response(role: Role) -> dict[str, Any]:

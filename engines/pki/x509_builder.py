@@ -20,18 +20,32 @@ from holdfast.engines.pki.records import Urls
 from holdfast.proto.errors import InvalidArgument
 
 Digest = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
+EncodedExtension = tuple[str, bool, bytes]
 
 USER_ID = x509.ObjectIdentifier("0.9.2342.19200300.100.1.1")
 
-_SUBJECT = {
+_ATTRIBUTES = {
     "country": NameOID.COUNTRY_NAME,
-    "organization": NameOID.ORGANIZATION_NAME,
-    "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
-    "locality": NameOID.LOCALITY_NAME,
     "province": NameOID.STATE_OR_PROVINCE_NAME,
+    "locality": NameOID.LOCALITY_NAME,
     "street_address": NameOID.STREET_ADDRESS,
     "postal_code": NameOID.POSTAL_CODE,
+    "organization": NameOID.ORGANIZATION_NAME,
+    "ou": NameOID.ORGANIZATIONAL_UNIT_NAME,
+    "common_name": NameOID.COMMON_NAME,
+    "serial_number": NameOID.SERIAL_NUMBER,
+    "user_ids": USER_ID,
 }
+VAULT_ORDER, LEGACY_ORDER = "vault", "legacy"
+SUBJECT_ORDERS = {
+    VAULT_ORDER: tuple(_ATTRIBUTES),
+    LEGACY_ORDER: (
+        *("country", "organization", "ou", "locality", "province", "street_address", "postal_code"),
+        *("user_ids", "common_name", "serial_number"),
+    ),
+}
+"""The order of a subject's attributes: Vault's, and that of Holdfast 0.2 and earlier. The order is part of the DN."""
+
 _DIGESTS: dict[int, type[Digest]] = {256: hashes.SHA256, 384: hashes.SHA384, 512: hashes.SHA512}
 SIGNATURE_BITS = (0, *_DIGESTS)
 
@@ -60,11 +74,22 @@ _EXT_KEY_USAGE_OIDS = {
     "microsoftservergatedcrypto": "1.3.6.1.4.1.311.10.3.3",
     "netscapeservergatedcrypto": "2.16.840.1.113730.4.1",
 }
+_NOT_COPIED = {
+    x509.BasicConstraints.oid,
+    x509.KeyUsage.oid,
+    x509.SubjectKeyIdentifier.oid,
+    x509.AuthorityKeyIdentifier.oid,
+    x509.AuthorityInformationAccess.oid,
+    x509.CRLDistributionPoints.oid,
+    x509.FreshestCRL.oid,
+    x509.NameConstraints.oid,
+}
 
 
 class Subject(msgspec.Struct, frozen=True, kw_only=True):
-    """The attributes of a certificate's subject."""
+    """The attributes of a certificate's subject. `order` is a key of SUBJECT_ORDERS."""
 
+    order: str = LEGACY_ORDER
     common_name: str = ""
     country: tuple[str, ...] = ()
     organization: tuple[str, ...] = ()
@@ -105,7 +130,7 @@ class CertificateTemplate(msgspec.Struct, frozen=True, kw_only=True):
     public: the public key as SubjectPublicKeyInfo DER.
     not_before, not_after: Unix times.
     request: a DER CSR. If set, its subject replaces `subject`.
-    taken: extensions copied verbatim from a CSR, as (OID, critical, value).
+    extensions: encoded extensions, as (OID, critical, value). Each replaces a generated extension with its OID.
     path_length: the maximum number of intermediate CAs below this CA, or -1 for no limit.
     constraints: whether a leaf certificate gets a basic constraints extension with CA:false.
     purposes: the extended key usages, as OIDs.
@@ -119,14 +144,13 @@ class CertificateTemplate(msgspec.Struct, frozen=True, kw_only=True):
     subject: Subject = Subject()
     request: bytes = b""
     names: SubjectAltNames = SubjectAltNames()
-    taken: tuple[tuple[str, bool, bytes], ...] = ()
+    extensions: tuple[EncodedExtension, ...] = ()
     authority: bool = False
     path_length: int = -1
     constraints: bool = False
     key_usage: tuple[str, ...] = ()
     purposes: tuple[str, ...] = ()
     policies: tuple[str, ...] = ()
-    permitted_dns: tuple[str, ...] = ()
     urls: Urls = Urls()
 
 
@@ -148,12 +172,14 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
             .not_valid_before(datetime.fromtimestamp(plan.not_before, UTC))
             .not_valid_after(datetime.fromtimestamp(plan.not_after, UTC))
         )
+        replaced = {oid for oid, _, _ in plan.extensions}
         for extension, critical in _extensions(plan, signer, unnamed=not list(subject)):
-            builder = builder.add_extension(extension, critical)
+            if extension.oid.dotted_string not in replaced:
+                builder = builder.add_extension(extension, critical)
+        for oid, critical, value in plan.extensions:
+            builder = builder.add_extension(x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), critical)
         key = key or keys.load_signing_key(authority.private)
-        certificate = builder.sign(
-            key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss)
-        )
+        certificate = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, authority))
     except (ValueError, TypeError, OverflowError) as error:
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
     return certificate.public_bytes(Encoding.DER)
@@ -173,7 +199,7 @@ def build_csr(
         if constraints:
             builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         key = key or keys.load_signing_key(authority.private)
-        csr = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, pss=authority.pss))
+        csr = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, authority))
     except (ValueError, TypeError) as error:
         raise InvalidArgument(f"the CSR cannot be encoded: {_reason(error)}") from None
     return csr.public_bytes(Encoding.DER)
@@ -186,23 +212,53 @@ def digest(key: object, bits: int) -> Digest | None:
     return _DIGESTS[bits or 256]() if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
 
 
-def _padding(key: object, *, pss: bool) -> padding.PSS | None:
-    if not (pss and isinstance(key, rsa.RSAPrivateKey)):
+def _padding(key: object, authority: SigningCa) -> padding.PSS | None:
+    if not (authority.pss and isinstance(key, rsa.RSAPrivateKey)):
         return None
-    return padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.DIGEST_LENGTH)
+    # Go's verifier requires the same hash for the message and for MGF1.
+    return padding.PSS(padding.MGF1(_DIGESTS[authority.signature_bits or 256]()), padding.PSS.DIGEST_LENGTH)
 
 
 def name_of(subject: Subject) -> x509.Name:
     """Convert a subject to an X.509 name. Raise ValueError if an attribute is invalid."""
     parts = []
-    for attribute, kind in _SUBJECT.items():
-        if values := getattr(subject, attribute):
-            parts.append(x509.RelativeDistinguishedName([x509.NameAttribute(kind, value) for value in set(values)]))
-    parts += [x509.RelativeDistinguishedName([x509.NameAttribute(USER_ID, value)]) for value in subject.user_ids]
-    for kind, value in ((NameOID.COMMON_NAME, subject.common_name), (NameOID.SERIAL_NUMBER, subject.serial_number)):
-        if value:
-            parts.append(x509.RelativeDistinguishedName([x509.NameAttribute(kind, value)]))
-    return x509.Name(parts)
+    for attribute in SUBJECT_ORDERS[subject.order]:
+        value = getattr(subject, attribute)
+        if not value:
+            continue
+        values = [value] if isinstance(value, str) else dict.fromkeys(value)
+        attributes = [x509.NameAttribute(_ATTRIBUTES[attribute], item) for item in values]
+        parts += [[item] for item in attributes] if attribute == "user_ids" else [attributes]
+    return x509.Name(map(x509.RelativeDistinguishedName, parts))
+
+
+def encode_extension(value: x509.ExtensionType, *, critical: bool) -> EncodedExtension:
+    """Encode an extension for `CertificateTemplate.extensions`."""
+    return value.oid.dotted_string, critical, value.public_bytes()
+
+
+def copy_extensions(csr: x509.CertificateSigningRequest) -> tuple[EncodedExtension, ...]:
+    """Return the CSR's extensions, except the key usage and those that the issuer controls."""
+    return tuple(
+        encode_extension(extension.value, critical=extension.critical)
+        for extension in csr.extensions
+        if extension.oid not in _NOT_COPIED
+    )
+
+
+def csr_key_usage(csr: x509.CertificateSigningRequest) -> tuple[str, ...]:
+    """Return the names of the key usages that a CSR requests, except those of a CA."""
+    try:
+        requested = csr.extensions.get_extension_for_class(x509.KeyUsage).value
+    except x509.ExtensionNotFound:
+        return ()
+    return tuple(
+        name
+        for name, attribute in _USAGES.items()
+        if name not in ("certsign", "crlsign")
+        and (requested.key_agreement or not name.endswith("only"))  # otherwise the library raises
+        and getattr(requested, attribute)
+    )
 
 
 def purposes(names: Iterable[str]) -> tuple[str, ...]:
@@ -253,10 +309,6 @@ def _extensions(
             x509.CertificatePolicies([policies.policy_information(item) for item in plan.policies]),
             False,
         )
-    if plan.permitted_dns:
-        yield x509.NameConstraints([x509.DNSName(item) for item in plan.permitted_dns], None), True
-    for kind, critical, value in plan.taken:
-        yield x509.UnrecognizedExtension(x509.ObjectIdentifier(kind), value), critical
     yield from _url_extensions(plan.urls)
 
 

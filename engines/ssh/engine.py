@@ -6,7 +6,7 @@ roles/<name>   a role (`role.Role` or `passwords.PasswordRole`)
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 import msgspec
@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.leasing import LeaseContext
@@ -40,6 +41,7 @@ from holdfast.engines.ssh.role import (
     KEY_ID,
     USER,
     Role,
+    check_patterns,
     extensions,
     options,
     principals,
@@ -200,6 +202,13 @@ class SshEngine:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the one-time password of a terminated lease, if it is still unused."""
         view.delete(context.private["otp"])
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report stored roles with a pattern or template that can never match."""
+        async for name, role in stored_records(view, "roles", _ANY_ROLE):
+            check: Any = check_patterns if isinstance(role, Role) else passwords.check_otp_patterns
+            for finding in revalidate(f"roles/{name}", check, role):
+                yield finding
 
     # --- the CA
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 from cryptography.hazmat.primitives.serialization import SSHCertificateBuilder, SSHCertificateType
 
 from holdfast.core.plugin import Field
@@ -29,8 +30,17 @@ _TYPES = {
 KEY_TYPES = tuple(_TYPES)
 RSA_BITS = (2048, 3072, 4096)
 ALGORITHMS = _SHA_256, _SHA_512 = "rsa-sha2-256", "rsa-sha2-512"
+_FIDO_TYPES = ("sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com")
 
-SshPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+RawPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
+
+
+@dataclass(frozen=True)
+class SshPublicKey:
+    """A public key and its SSH wire encoding. Only `blob` has the type and application of a FIDO key."""
+
+    key: RawPublicKey
+    blob: bytes
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -90,7 +100,7 @@ def read_private(pem: str) -> bytes:
 
 def public_of(private: bytes) -> str:
     """Return the public key of a private key, in authorized_keys format."""
-    return to_authorized_key(private_keys.load(private).public_key())
+    return _encode(private_keys.load(private).public_key())
 
 
 def pem_of(private: bytes) -> str:
@@ -104,33 +114,38 @@ def pem_of(private: bytes) -> str:
 
 def read_public(text: str) -> SshPublicKey:
     """Parse an OpenSSH public key. Raise InvalidArgument if it is invalid or unsupported."""
+    words = text.split()
     try:
-        loaded = serialization.load_ssh_public_key(" ".join(text.split()).encode())
+        key = serialization.load_ssh_public_key(" ".join(words).encode())
     except (ValueError, UnsupportedAlgorithm):
-        loaded = None
-    if not isinstance(loaded, SshPublicKey):
+        key = None
+    if not isinstance(key, RawPublicKey) or (words[0].startswith("sk-") and words[0] not in _FIDO_TYPES):
         raise InvalidArgument(
             "public_key must be an RSA, ECDSA or Ed25519 key as in ~/.ssh/id_ed25519.pub", field="public_key"
         )
-    return loaded
+    return SshPublicKey(key, base64.b64decode(words[1] if words[0] in _FIDO_TYPES else _encode(key).split()[1]))
 
 
-def to_authorized_key(public: Any) -> str:
+def to_authorized_key(public: SshPublicKey) -> str:
     """Encode a public key in authorized_keys format."""
-    line: bytes = public.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH)
+    return _line(public.blob)
+
+
+def _encode(key: Any) -> str:
+    line: bytes = key.public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH)
     return line.decode()
 
 
 def hash_of(public: SshPublicKey) -> str:
     """Return Vault's `public_key_hash`: the hex SHA-256 of the key blob."""
-    return serialization.ssh_key_fingerprint(public, hashes.SHA256()).hex()
+    return hashlib.sha256(public.blob).hexdigest()
 
 
 def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -> None:
     """Raise InvalidArgument unless keys of this type and length are allowed."""
     if not allowed:
         return
-    family, bits = _family_and_bits(public)
+    family, bits = _family_and_bits(public.key)
     for name, lengths in allowed.items():
         allowed_family, curve_bits = _TYPES[name]
         fits = bits == curve_bits if curve_bits else bool({0, bits} & {*lengths})
@@ -157,9 +172,10 @@ def certificate(
     begins, ends: the validity period, as Unix times.
     algorithm: the signature algorithm, if the CA has an RSA key.
     """
+    subject = read_public(public)
     builder = (
         SSHCertificateBuilder()
-        .public_key(read_public(public))
+        .public_key(subject.key)
         .type(SSHCertificateType.HOST if for_host else SSHCertificateType.USER)
         .serial(serial)
         .key_id(key_id.encode())
@@ -175,20 +191,58 @@ def certificate(
     for name, value in extensions:
         builder = builder.add_extension(name.encode(), value.encode())
     signer = private_keys.load(authority)
-    signed = builder.sign(signer).public_bytes()
-    if algorithm == _SHA_256 and isinstance(signer, rsa.RSAPrivateKey):
-        signed = _resign_with_sha256(signed, signer)
-    return signed.decode()
+    signed = builder.sign(signer).public_bytes().decode()
+    is_fido = public.startswith("sk-")
+    if not is_fido and not (algorithm == _SHA_256 and isinstance(signer, rsa.RSAPrivateKey)):
+        return signed
+    # The library supports neither FIDO keys nor rsa-sha2-256 (RFC 8332), so its certificate is edited and signed again.
+    body = base64.b64decode(signed.split()[1])
+    body = _without_signature(body, base64.b64decode(_encode(signer.public_key()).split()[1]))
+    if is_fido:
+        body = _with_fido_key(body, subject)
+    return _line(body + _strings(_signature(signer, body, algorithm)))
 
 
-def _resign_with_sha256(line: bytes, signer: rsa.RSAPrivateKey) -> bytes:
-    """Re-sign a certificate with rsa-sha2-256 (RFC 8332), because the library signs only with rsa-sha2-512."""
-    kind, blob = line.split()
-    raw, size = base64.b64decode(blob), (signer.key_size + 7) // 8
-    signed_data = raw[: -(size + len(_SHA_512) + 12)]  # strip the signature, its algorithm and three lengths
-    signature = signer.sign(signed_data, padding.PKCS1v15(), hashes.SHA256())
-    signature_blob = b"".join(len(part).to_bytes(4) + part for part in (_SHA_256.encode(), signature))
-    return kind + b" " + base64.b64encode(signed_data + len(signature_blob).to_bytes(4) + signature_blob)
+def _without_signature(blob: bytes, ca_blob: bytes) -> bytes:
+    """Return the signed part of a certificate, which ends with the CA's public key."""
+    return blob[: blob.rindex(ca_blob) + len(ca_blob)]
+
+
+def _with_fido_key(body: bytes, subject: SshPublicKey) -> bytes:
+    """Replace a certificate's type and key with those of the FIDO key (OpenSSH's PROTOCOL.u2f)."""
+    nonce, rest = _split_string(_split_string(body)[1])
+    _, plain_fields = _split_string(base64.b64decode(_encode(subject.key).split()[1]))
+    key_type, fido_fields = _split_string(subject.blob)
+    return _strings(key_type.replace(b"@", b"-cert-v01@"), nonce) + fido_fields + rest[len(plain_fields) :]
+
+
+def _signature(signer: Any, body: bytes, algorithm: str) -> bytes:
+    """Sign data and return the signature in SSH wire format."""
+    if isinstance(signer, rsa.RSAPrivateKey):
+        name, digest = (_SHA_256, hashes.SHA256()) if algorithm == _SHA_256 else (_SHA_512, hashes.SHA512())
+        return _strings(name.encode(), signer.sign(body, padding.PKCS1v15(), digest))
+    if isinstance(signer, ec.EllipticCurvePrivateKey):
+        by_size = {256: hashes.SHA256(), 384: hashes.SHA384(), 521: hashes.SHA512()}
+        numbers = utils.decode_dss_signature(signer.sign(body, ec.ECDSA(by_size[signer.key_size])))
+        encoded = _strings(*(number.to_bytes(number.bit_length() // 8 + 1) for number in numbers))
+        return _strings(f"ecdsa-sha2-nistp{signer.key_size}".encode(), encoded)
+    return _strings(b"ssh-ed25519", signer.sign(body))
+
+
+def _strings(*values: bytes) -> bytes:
+    """Encode values as length-prefixed strings (RFC 4251, section 5)."""
+    return b"".join(len(value).to_bytes(4) + value for value in values)
+
+
+def _split_string(data: bytes) -> tuple[bytes, bytes]:
+    """Return the first length-prefixed string and the data after it."""
+    end = 4 + int.from_bytes(data[:4])
+    return data[4:end], data[end:]
+
+
+def _line(blob: bytes) -> str:
+    """Format a key or certificate as in a .pub file."""
+    return f"{_split_string(blob)[0].decode()} {base64.b64encode(blob).decode()}"
 
 
 def _der(key: Any) -> bytes:
@@ -199,7 +253,7 @@ def _der(key: Any) -> bytes:
     )
 
 
-def _family_and_bits(public: SshPublicKey) -> tuple[str, int]:
+def _family_and_bits(public: RawPublicKey) -> tuple[str, int]:
     """Return a key's family and its length in bits."""
     match public:
         case rsa.RSAPublicKey():

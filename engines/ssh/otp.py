@@ -15,6 +15,7 @@ import msgspec
 
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.forms import Networks, contained
+from holdfast.engines.ssh.role import check_literals
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
@@ -65,10 +66,18 @@ class Password(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def otp_role_from_request(data: Mapping[str, Any]) -> PasswordRole:
-    """Build an OTP role from request parameters. Raise InvalidArgument if default_user is missing."""
+    """Build an OTP role from request parameters. Raise InvalidArgument if they are invalid."""
     if not data["default_user"]:
         raise InvalidArgument("default_user is missing: an OTP role requires it", field="default_user")
-    return PasswordRole(**{name: data[name] for name in ("allowed_users", "default_user", *OTP_ROLE_FIELDS)})
+    role = PasswordRole(**{name: data[name] for name in ("allowed_users", "default_user", *OTP_ROLE_FIELDS)})
+    check_otp_patterns(role)
+    return role
+
+
+def check_otp_patterns(role: PasswordRole) -> None:
+    """Raise InvalidArgument if the role contains a glob or template. OTP roles support neither."""
+    check_literals("allowed_users", role.allowed_users)
+    check_literals("default_user", [role.default_user])
 
 
 async def password(ctx: HandlerContext, view: StorageView, role: PasswordRole) -> Response:

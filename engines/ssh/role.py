@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Caller, Duration, Field, Text, Texts
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.helpers.identity_templates import filled
+from holdfast.core.plugin.helpers.identity_templates import check_template, expand, expand_list
 from holdfast.engines.ssh.keys import ALGORITHMS, KeyLengths
 from holdfast.proto.errors import InvalidArgument
 
@@ -59,7 +59,9 @@ CA_ROLE_FIELDS: Mapping[str, Field] = {
     "allow_host_certificates": _flag("Allow signing host certificates."),
     "allowed_users": Texts("The user names that certificates may contain. * allows all."),
     "allowed_users_template": _flag("Expand identity templates in allowed_users, such as {{identity.entity.name}}."),
-    "default_user": Text("The user name for requests that specify none. It must also be allowed."),
+    "default_user": Text(
+        "The user names, separated by commas, for requests that specify none. They must also be allowed."
+    ),
     "default_user_template": _flag("Expand identity templates in default_user."),
     "allowed_domains": Texts("The domains that host certificates may contain. * allows all."),
     "allowed_domains_template": _flag("Expand identity templates in allowed_domains."),
@@ -93,15 +95,46 @@ def role_from_request(data: Mapping[str, Any]) -> Role:
     if 0 < data["max_ttl"] < data["ttl"]:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     role = Role(**{name: data[name] for name in CA_ROLE_FIELDS})
-    for name, templated, values in (
-        ("allowed_users", role.allowed_users_template, role.allowed_users),
-        ("default_user", role.default_user_template, (role.default_user,)),
-        ("allowed_domains", role.allowed_domains_template, role.allowed_domains),
-        ("default_extensions", role.default_extensions_template, tuple(role.default_extensions.values())),
-    ):
-        if templated:
-            _check_templates(name, values)
+    check_patterns(role)
     return role
+
+
+def check_patterns(role: Role) -> None:
+    """Raise InvalidArgument if the role contains a pattern or template that can never match."""
+    check_template("default_user", role.default_user, enabled=role.default_user_template)
+    for value in role.default_extensions.values():
+        check_template("default_extensions", value, enabled=role.default_extensions_template)
+    check_literals("allowed_users", role.allowed_users, templated=role.allowed_users_template)
+    check_literals("allowed_extensions", role.allowed_extensions)
+    if any(ANY in name or "{{" in name for name in role.allowed_critical_options):
+        raise InvalidArgument(
+            "allowed_critical_options does not support patterns: list the options, or leave it empty to allow all",
+            field="allowed_critical_options",
+        )
+    if ANY in role.allowed_domains:
+        return
+    for domain in role.allowed_domains:
+        sample = check_template("allowed_domains", domain, enabled=role.allowed_domains_template)
+        if ANY in domain:  # OpenSSH accepts wildcard host principals, which can be allowed like any other name
+            can_match = role.allow_bare_domains or any(
+                _is_host_of(role, domain, other) for other in role.allowed_domains
+            )
+        else:
+            can_match = sample == domain or role.allow_bare_domains or role.allow_subdomains
+        if not can_match:
+            raise InvalidArgument(
+                "an entry of allowed_domains can never match: list domains without *, and set allow_subdomains or"
+                " allow_bare_domains",
+                field="allowed_domains",
+            )
+
+
+def check_literals(field: str, entries: Sequence[str], *, templated: bool | None = None) -> None:
+    """Raise InvalidArgument if a list of exact names contains a glob or an unusable template. `*` alone allows all."""
+    for entry in entries:
+        check_template(field, entry, enabled=templated)
+        if ANY in entry and ANY not in entries:
+            raise InvalidArgument(f"{field} does not support globs: list exact names, or * to allow all", field=field)
 
 
 def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> tuple[str, ...]:
@@ -110,10 +143,11 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
         allowed, templated, requested = role.allowed_domains, role.allowed_domains_template, tuple(asked)
     else:
         allowed, templated = role.allowed_users, role.allowed_users_template
-        default = _expand_templates([role.default_user], caller, uses=role.default_user_template)
-        requested = tuple(asked) or tuple(filter(None, default))
+        default = [name.strip() for name in role.default_user.split(",") if name.strip()]
+        requested = tuple(asked or _expand_templates(default, caller, uses=role.default_user_template))
     if not requested:
-        if role.allow_empty_principals:
+        # A default user whose template cannot be expanded must not become a certificate for every user.
+        if role.allow_empty_principals and (kind == HOST or not role.default_user):
             return ()
         raise InvalidArgument(
             "valid_principals is missing: list the users or hosts that the certificate is for", field="valid_principals"
@@ -143,7 +177,7 @@ def extensions(role: Role, requested: Mapping[str, str] | None, caller: Caller) 
         return requested
     if not role.default_extensions_template:
         return role.default_extensions
-    expanded = {name: filled(text, caller) for name, text in role.default_extensions.items()}
+    expanded = {name: expand(text, caller) for name, text in role.default_extensions.items()}
     return {name: text for name, text in expanded.items() if text is not None}
 
 
@@ -164,12 +198,4 @@ def _is_host_of(role: Role, name: str, domain: str) -> bool:
 
 def _expand_templates(texts: Sequence[str], caller: Caller, *, uses: bool) -> list[str]:
     """Expand identity templates for the caller if `uses` is set, omitting those that cannot be expanded."""
-    return [text for text in (filled(template, caller) if uses else template for template in texts) if text is not None]
-
-
-def _check_templates(name: str, texts: Sequence[str]) -> None:
-    try:
-        for text in texts:
-            filled(text, Caller())
-    except ValueError as error:
-        raise InvalidArgument(f"{name}: {error}", field=name) from None
+    return [name for text in texts for name in (expand_list(text, caller) if uses else [text])]

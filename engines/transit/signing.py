@@ -36,6 +36,18 @@ from holdfast.engines.transit.signatures import (
 )
 from holdfast.proto.errors import InvalidArgument
 
+
+class _SaltLength(Text):
+    """A string that may also be sent as a JSON number. As in Vault, -1 means "hash"."""
+
+    def read(self, value: Any, name: str) -> Any:
+        text = str(value) if type(value) is int else value
+        return super().read("hash" if text == "-1" else text, name)
+
+    def schema(self) -> dict[str, Any]:
+        return {"type": ["string", "integer"]}
+
+
 _SIGNATURE_BYTES_MAX = 64 * 1024
 
 _INPUT = Base64("The input data.", bytes_max=DATA_BYTES_MAX)
@@ -57,7 +69,7 @@ _SIGNATURE_PARAMETERS: Mapping[str, Field] = {
     "prehashed": Boolean("Whether the input is already a digest.", default=False),
     "signature_algorithm": Text("The signature algorithm for RSA keys. Defaults to pss.", choices=(PSS, PKCS1)),
     "marshaling_algorithm": Text("The encoding of the signature. Defaults to asn1.", choices=(ASN1, JWS)),
-    "salt_length": Text(
+    "salt_length": _SaltLength(
         "The salt length for pss: auto, hash or a number of bytes.",
         pattern="auto|hash|[0-9]{1,3}",
         rule="auto, hash or a number",

@@ -95,6 +95,8 @@ class VaultGateway:
             reply = error_response(error, _path_for_errors(scope), scope["method"])
         if reply is None:
             return
+        if reply.status == 204 and scope["method"] == "HEAD" and scope["raw_path"].endswith(b"/acme/new-nonce"):
+            reply = reply._replace(status=200)  # RFC 8555, 7.2
         fields = [_NO_STORE, *reply.headers]
         if reply.status != 204:
             fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]

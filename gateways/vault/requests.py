@@ -122,8 +122,6 @@ def parse_request(
         parameters["recursive"] = True
     if path == _METRICS and accept.startswith(_OPEN_METRICS):
         parameters.setdefault("format", "prometheus")
-    if operation is Operation.READ and "//" in path and (ocsp := _split_ocsp(path)):
-        operation, path, parameters = Operation.UPDATE, ocsp[0], {"request": ocsp[1]}
     if operation is Operation.UPDATE and _MOUNT.fullmatch(path):
         parameters = _translate_kv_alias(parameters)
     return VaultRequest(operation=operation, path=path, data=parameters, help=shows_help)
@@ -151,13 +149,28 @@ def with_basic(request: VaultRequest, authorization: str) -> VaultRequest:
 _METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"
 """The path that Prometheus scrapes, and the Accept header that identifies it."""
 
-_BASE64 = re.compile(r"[A-Za-z0-9+/]+={0,2}")
+_OCSP_GET = "/ocsp/M"
+"""The start of an OCSP request in a path: in base64, every DER sequence starts with M."""
 
 
-def _split_ocsp(path: str) -> tuple[str, str] | None:
-    """Split a path into the OCSP responder's path and the base64 request, which may contain consecutive slashes."""
-    before, separator, request = f"/{path}".rpartition("/ocsp/")
-    return (f"{before}/ocsp"[1:], request) if separator and _BASE64.fullmatch(request) else None
+def _escape_ocsp_request(path: str) -> str:
+    """Convert an OCSP request in a path to base64url if its slashes would form an empty or trailing segment.
+
+    Any other path is returned unchanged: only a complete DER sequence counts as an OCSP request.
+    """
+    mount, _, rest = path.partition(_OCSP_GET)
+    text = f"M{rest}"
+    if "//" not in text and not text.endswith("/"):
+        return path
+    try:
+        der = base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
+    except ValueError:
+        return path
+    header_bytes = 2 + (der[1] & 0x7F if der[1:2] > b"\x80" else 0)
+    length = int.from_bytes(der[2:header_bytes] or der[1:2])
+    if der[0] != 0x30 or len(der) != header_bytes + length:
+        return path
+    return f"{mount}/ocsp/{text.replace('/', '_')}"
 
 
 _MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
@@ -179,6 +192,8 @@ def path_of(raw_path: bytes) -> str:
         path = unquote(raw_path.partition(b"?")[0]).decode()
     except UnicodeDecodeError:
         raise InvalidArgument("the path is not UTF-8: percent-encode it as UTF-8", field="path") from None
+    if _OCSP_GET in path:
+        path = _escape_ocsp_request(path)
     return path.removeprefix(PREFIX).removesuffix("/")
 
 

@@ -1,6 +1,7 @@
 """What the SSH engine signs, tried with OpenSSH: its server trusts the authority and nothing else, and its client
 knows the host by a certificate, too."""
 
+import base64
 import getpass
 import os
 import subprocess
@@ -26,6 +27,11 @@ def keygen(path: Path, kind: str = "ed25519") -> str:
     """A new key at a path; its public half."""
     subprocess.run(["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", str(path)], check=True)
     return path.with_suffix(".pub").read_text()
+
+
+def describe(option: str, path: Path) -> str:
+    """Return ssh-keygen's description of a key or certificate."""
+    return subprocess.check_output(["ssh-keygen", option, "-f", path], text=True)
 
 
 @contextmanager
@@ -119,3 +125,33 @@ async def test_openssh_takes_the_users_and_hosts_that_were_signed(tmp_path: Path
         (tmp_path / "me.pub").unlink()
         assert login(issued["signed_key"]).stdout == "in\n"
     assert "ID vault-root-" in (tmp_path / "log").read_text()
+
+
+@pytest.mark.parametrize("kind", ["ed25519", "ecdsa"])
+@pytest.mark.parametrize(
+    ("authority", "algorithm"),
+    [("ed25519", ""), ("ecdsa-sha2-nistp521", ""), ("rsa", "rsa-sha2-256"), ("rsa", "rsa-sha2-512")],
+)
+async def test_a_fido_key_gets_a_certificate_of_its_own_type(
+    tmp_path: Path, kind: str, authority: str, algorithm: str
+) -> None:
+    """A FIDO public key is a plain one with another type and an application, so no device is needed."""
+    plain_type, plain = keygen(tmp_path / "plain", kind).split()[:2]
+    fido_type, application = f"sk-{plain_type}@openssh.com", b"ssh:work"
+    fields = base64.b64decode(plain)[4 + len(plain_type) :]
+    blob = len(fido_type).to_bytes(4) + fido_type.encode() + fields + len(application).to_bytes(4) + application
+    (tmp_path / "fido.pub").write_text(public_key := f"{fido_type} {base64.b64encode(blob).decode()} me@example.com")
+    node = await CoreNode(engines=[SshEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+    await node.ask("update", "ssh/config/ca", {"key_type": authority, "key_bits": 2048 if authority == "rsa" else 0})
+    role = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*", "algorithm_signer": algorithm}
+    await node.ask("update", "ssh/roles/r", role)
+    signed = await node.ask("update", "ssh/sign/r", {"public_key": public_key, "valid_principals": "deploy"})
+    (tmp_path / "fido-cert.pub").write_text(signed["signed_key"])
+    fingerprint = describe("-l", tmp_path / "fido.pub").split()[1]
+    # ssh-keygen verifies the CA's signature when it reads a certificate.
+    description = describe("-L", tmp_path / "fido-cert.pub")
+    assert f"Type: sk-{plain_type}-cert-v01@openssh.com user certificate" in description
+    assert fingerprint in description
+    assert algorithm in description
+    assert base64.b64decode(fingerprint.removeprefix("SHA256:") + "=").hex() in description, "in the key id"

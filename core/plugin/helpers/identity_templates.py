@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from holdfast.core.plugin.contract import Caller
 from holdfast.core.policy import templates
+from holdfast.proto.errors import InvalidArgument
 
 
 def filled(text: str, caller: Caller) -> str | None:
@@ -13,3 +14,46 @@ def filled(text: str, caller: Caller) -> str | None:
     """
     template = templates.parse(text)
     return text if template is None else template.fill(caller.facts)
+
+
+def expand(text: str, caller: Caller) -> str | None:
+    """Render a stored template like `filled`, but return None for an invalid template, so that it matches nothing."""
+    try:
+        return filled(text, caller)
+    except ValueError:
+        return None
+
+
+def expand_list(text: str, caller: Caller) -> list[str]:
+    """Render a stored template whose value may be a comma-separated list. Return [] if it cannot be rendered.
+
+    Only a template that consists of one metadata directive yields several items. Elsewhere a comma makes the value
+    unusable: a user who can choose the name "me,root" must not become "root", nor escape a prefix.
+    """
+    value = expand(text, caller)
+    if value is None or "," not in value:
+        return [value] if value else []
+    template = templates.parse(text)
+    match template.parts if template else None:
+        case None | (templates.Directive(member="metadata" | "custom_metadata"),):
+            return [item.strip() for item in value.split(",") if item.strip()]
+        case _:
+            return []
+
+
+def check_template(field: str, text: str, *, enabled: bool | None) -> str:
+    """Validate a parameter's value, and return it with a letter in place of each directive.
+
+    enabled: the value of the parameter `<field>_template`, or None if the field does not support templates.
+    Raise InvalidArgument if the template is invalid or would never be expanded.
+    """
+    if not enabled:
+        if "{{" in text:
+            advice = "it does not support templates" if enabled is None else f"set {field}_template=true"
+            raise InvalidArgument(f"{field} contains a template that would never be expanded: {advice}", field=field)
+        return text
+    try:
+        template = templates.parse(text)
+    except ValueError as error:
+        raise InvalidArgument(f"{field}: {error}", field=field) from None
+    return template.shape if template else text

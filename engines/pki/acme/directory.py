@@ -229,4 +229,4 @@ async def read_directory(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def new_nonce(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an empty response with a new nonce."""
-    return await to_http_response(ctx, view, None, AcmeResponse(b""))
+    return await to_http_response(ctx, view, None, AcmeResponse(b"", 204))

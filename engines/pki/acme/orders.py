@@ -121,7 +121,7 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
     attributes = {name: getattr(role, name) for name in SUBJECT}
     plan = CertificateTemplate(
         public=keys.public_der(public),
-        subject=Subject(common_name=subject, **attributes),
+        subject=Subject(order=role.subject_order, common_name=subject, **attributes),
         names=SubjectAltNames(dns=by_kind["dns"], ips=by_kind["ip"]),
     )
     ctx = msgspec.structs.replace(asked.ctx, data={"not_after": order.not_after})

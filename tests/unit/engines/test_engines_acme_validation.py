@@ -32,7 +32,7 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self.server.asked.append((self.headers["Host"], self.path))
         status, body, location = self.server.answers.get(self.path, (404, b"", ""))
-        self.send_response(status)
+        self.send_response(status if self.request_version == "HTTP/1.1" else 426)  # as Envoy does
         if location:
             self.send_header("Location", location)
         self.end_headers()

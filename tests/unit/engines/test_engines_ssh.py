@@ -9,7 +9,8 @@ from support.core_node import CoreNode
 from support.ssh_samples import PUBLIC
 
 from holdfast.core.request import Response
-from holdfast.engines.ssh import SshEngine
+from holdfast.engines.ssh import SshEngine, otp
+from holdfast.engines.ssh import role as ca_role
 from holdfast.engines.ssh.keys import new_key, public_of
 from holdfast.proto.errors import InvalidArgument
 
@@ -168,3 +169,67 @@ async def test_a_one_time_password_is_good_once_for_whoever_asks_and_ends_with_i
             await node.ask("update", "ssh/creds/r", refused)
     with pytest.raises(InvalidArgument):
         await node.ask("update", "ssh/sign/r", {"public_key": PUBLIC})
+
+
+async def test_default_user_may_list_several_users() -> None:
+    node = await ssh({**USERS, "allowed_users": "*", "default_user": "deploy, web"})
+    assert (await certificate(node)).valid_principals == [b"deploy", b"web"]
+
+
+@pytest.mark.parametrize(
+    ("template", "principals"),
+    [
+        ("{{identity.entity.metadata.logins}}", [b"deploy", b"root"]),
+        ("team-{{identity.entity.metadata.logins}}", None),
+        ("{{identity.entity.aliases.ACCESSOR.name}}", None),
+        ("{{identity.entity.metadata.missing}}", None),
+    ],
+)
+async def test_only_a_whole_metadata_value_expands_to_several_users(
+    template: str, principals: list[bytes] | None
+) -> None:
+    node = await ssh(USERS)
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    await node.ask("update", "sys/policies/acl/sign", {"policy": 'path "ssh/*" { capabilities = ["update"] }'})
+    await node.ask("update", "auth/userpass/users/me,root", {"password": "password", "token_policies": "sign"})
+    login = await node.auth("auth/userpass/login/me,root", {"password": "password"}, token="")
+    await node.ask("update", f"identity/entity/id/{login['entity_id']}", {"metadata": {"logins": "deploy,root"}})
+    template = template.replace("ACCESSOR", (await node.ask("read", "sys/auth"))["userpass/"]["accessor"])
+    role = {"allowed_users": template, "default_user": template, "allow_empty_principals": True}
+    flags = {"allowed_users_template": True, "default_user_template": True}
+    await node.ask("update", "ssh/roles/r", USERS | role | flags)
+    node.token = login["client_token"]
+    if principals:
+        assert (await certificate(node)).valid_principals == principals
+        assert (await certificate(node, valid_principals="root")).valid_principals == [b"root"]
+    else:
+        for requested in ("", "root"):
+            with pytest.raises(InvalidArgument, match="valid_principals"):
+                await certificate(node, valid_principals=requested)
+
+
+@pytest.mark.parametrize(
+    "role",
+    [
+        {"allowed_users": "admin-*"} | USERS,
+        {"allowed_users": "{{identity.entity.name}}"} | USERS,
+        {"default_user": "{{identity.entity.name}}"} | USERS,
+        {"default_extensions": {"login": "{{identity.entity.name}}"}} | USERS,
+        {"allowed_extensions": "permit-*"} | USERS,
+        {"allowed_critical_options": "*"} | USERS,
+        {"allowed_domains": "*.example.com", "allow_subdomains": True} | HOSTS,
+        {"allowed_domains": "{{identity.entity.name}}", "allowed_domains_template": True} | HOSTS,
+        {"allowed_users": "admin-*", "key_type": "otp", "default_user": "ada"},
+    ],
+)
+async def test_a_pattern_that_can_never_match_is_rejected_and_a_stored_one_is_reported(
+    role: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(ca_role, "check_patterns", lambda _: None)
+        earlier_release.setattr(otp, "check_otp_patterns", lambda _: None)
+        node = await ssh(role)
+    with pytest.raises(InvalidArgument, match=next(iter(role))):
+        await node.ask("update", "ssh/roles/new", role)
+    findings = (await node.ask("read", "sys/diagnostics"))["findings"]
+    assert [finding["path"] for finding in findings if finding["path"].startswith("ssh/")] == ["ssh/roles/r"]

@@ -144,8 +144,10 @@ def test_prometheus_is_given_its_own_format(query, accept, data) -> None:
 def test_requests_of_ocsp_come_as_bytes_or_in_the_path() -> None:
     body = asked("POST", "/v1/pki/ocsp", kind="application/ocsp-request", body=b"\x30\xff")
     assert (body.operation, body.data) == (Operation.UPDATE, {"request": "MP8="})
-    for path in ("/v1/pki/ocsp/MEMw%2F%2FQT", "/v1/pki/ocsp/MEMw//QT"):
+    for path in ("/v1/pki/ocsp/MAT%2F%2F%2F%2F%2F", "/v1/pki/ocsp/MAT/////"):
         found = asked("GET", path)
-        assert (found.operation, found.path, found.data) == (Operation.UPDATE, "pki/ocsp", {"request": "MEMw//QT"})
+        assert (found.operation, found.path) == (Operation.READ, "pki/ocsp/MAT_____")
+    other = asked("GET", "/v1/secret/ocsp/MAIN//x/")
+    assert (other.operation, other.path) == (Operation.READ, "secret/ocsp/MAIN//x"), "a GET never becomes a write"
     plain = asked("GET", "/v1/pki/ocsp/MEMw/QT")
     assert (plain.operation, plain.path) == (Operation.READ, "pki/ocsp/MEMw/QT")

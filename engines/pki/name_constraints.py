@@ -1,0 +1,143 @@
+"""X.509 name constraints (RFC 5280, 4.2.1.10): building the extension for a CA, and checking names against it."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+from urllib.parse import urlsplit
+
+from cryptography import x509
+
+from holdfast.core.plugin import Field, Texts
+from holdfast.engines.pki.name_validation import to_idna
+from holdfast.proto.errors import InvalidArgument
+
+_TYPES: Mapping[str, tuple[Any, str]] = {
+    "dns_domains": (x509.DNSName, "DNS domains"),
+    "ip_ranges": (x509.IPAddress, "IP ranges (CIDR)"),
+    "email_addresses": (x509.RFC822Name, "email addresses or email domains"),
+    "uri_domains": (x509.UniformResourceIdentifier, "URI domains"),
+}
+
+FIELDS: Mapping[str, Field] = {
+    f"{prefix}_{suffix}": Texts(f"Name constraint: the {noun} for which the CA {verb} issue certificates.")
+    for prefix, verb in (("permitted", "may"), ("excluded", "must not"))
+    for suffix, (_, noun) in _TYPES.items()
+}
+
+
+def from_request(data: Mapping[str, Any], in_csr: x509.NameConstraints | None = None) -> x509.NameConstraints | None:
+    """Combine the constraints in the request parameters with those in a CSR. Return None if there are none.
+
+    Raise InvalidArgument if a parameter is malformed, or if both permit different names of one type, because a union
+    would permit more than either.
+    """
+    permitted, excluded = [*_subtrees(data, "permitted")], [*_subtrees(data, "excluded")]
+    if in_csr is not None:
+        for suffix, (kind, _) in _TYPES.items():
+            ours, theirs = (
+                {name for name in names if isinstance(name, kind)}
+                for names in (permitted, in_csr.permitted_subtrees or ())
+            )
+            if ours and theirs and ours != theirs:
+                raise InvalidArgument(
+                    f"permitted_{suffix} conflicts with the name constraints in the CSR: omit it or use_csr_values",
+                    field=f"permitted_{suffix}",
+                )
+        permitted += in_csr.permitted_subtrees or ()
+        excluded += in_csr.excluded_subtrees or ()
+    if not (permitted or excluded):
+        return None
+    return x509.NameConstraints([*dict.fromkeys(permitted)] or None, [*dict.fromkeys(excluded)] or None)
+
+
+def _subtrees(data: Mapping[str, Any], prefix: str) -> Iterator[x509.GeneralName]:
+    for suffix, (kind, noun) in _TYPES.items():
+        field = f"{prefix}_{suffix}"
+        for text in data[field]:
+            try:
+                if kind is x509.IPAddress:
+                    yield kind(ipaddress.ip_network(text, strict=False))
+                elif any(character in text for character in "*/ "):
+                    raise ValueError
+                else:
+                    dot = "." if text.startswith(".") else ""
+                    yield kind(dot + to_idna(text.removeprefix(dot)))
+            except ValueError:
+                raise InvalidArgument(f"{field} must list {noun}, without wildcards", field=field) from None
+
+
+def check(certificate: bytes, chain: Sequence[bytes]) -> None:
+    """Raise InvalidArgument if a CA in the chain forbids one of the certificate's subject alternative names.
+
+    The arguments are DER, and the chain starts with the issuer. A manual chain may continue with cross-signed
+    alternatives; a verifier needs only one valid path, so only the first path is checked.
+    """
+    leaf = child = x509.load_der_x509_certificate(certificate)
+    for der in chain:
+        ca = x509.load_der_x509_certificate(der)
+        if ca.subject != child.issuer:
+            return
+        constraints = extension_of(ca, x509.NameConstraints)
+        if constraints and not all(
+            _is_allowed(name, constraints) for name in extension_of(leaf, x509.SubjectAlternativeName) or ()
+        ):
+            raise InvalidArgument(
+                "a name is outside the name constraints of the issuer or a parent CA, so clients would reject the"
+                " certificate: request other names or use another issuer",
+                field="common_name",
+            )
+        if ca.subject == ca.issuer:
+            return
+        child = ca
+
+
+def extension_of(source: x509.Certificate | x509.CertificateSigningRequest, kind: type[x509.ExtensionType]) -> Any:
+    """Return the value of an extension, or None if the certificate or CSR does not have it."""
+    try:
+        return source.extensions.get_extension_for_class(kind).value
+    except x509.ExtensionNotFound:
+        return None
+
+
+def _is_allowed(name: x509.GeneralName, constraints: x509.NameConstraints) -> bool:
+    if not any(isinstance(name, kind) for kind, _ in _TYPES.values()):
+        return True
+    permitted, excluded = (
+        [subtree.value for subtree in subtrees or () if type(subtree) is type(name)]
+        for subtrees in (constraints.permitted_subtrees, constraints.excluded_subtrees)
+    )
+    if any(_is_within(name, subtree) or _wildcard_covers(name, subtree) for subtree in excluded):
+        return False
+    return not permitted or any(_is_within(name, subtree) for subtree in permitted)
+
+
+def _is_within(name: x509.GeneralName, subtree: Any) -> bool:
+    if isinstance(name, x509.IPAddress):
+        return name.value in subtree
+    text, subtree = name.value.lower(), subtree.lower()
+    if isinstance(name, x509.RFC822Name) and "@" in subtree:
+        return bool(text == subtree)
+    host = _uri_host(text) if isinstance(name, x509.UniformResourceIdentifier) else text.rpartition("@")[2]
+    host = host.removesuffix(".")
+    if not subtree or subtree.startswith("."):
+        return bool(host.endswith(subtree))
+    # As in Vault (Go), a domain includes its subdomains for every type of name.
+    return bool(host == subtree or host.endswith(f".{subtree}"))
+
+
+def _wildcard_covers(name: x509.GeneralName, subtree: Any) -> bool:
+    """Return whether a name such as *.example.com is valid for a subtree such as admin.example.com."""
+    return (
+        isinstance(name, x509.DNSName)
+        and name.value.lower() == f"*.{subtree.lower().partition('.')[2]}"
+        and (not subtree.startswith("."))
+    )
+
+
+def _uri_host(uri: str) -> str:
+    try:
+        return urlsplit(uri).hostname or ""
+    except ValueError:
+        return ""
