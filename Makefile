@@ -14,6 +14,7 @@ DIST   ?= dist
 SERVERS ?= holdfast holdfast@4d218e3
 PIP    := $(BIN)/pip --disable-pip-version-check -q
 PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
+SIMULATE := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
 NODE_EXTRAS := server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
@@ -67,10 +68,12 @@ test: dev ## run the tests of check and the cluster tests; skips tests that need
 	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
 	  tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
 
+# The simulations use the CPU time that the tests leave idle. The installation tests take longest, so they start first.
 test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full disks, installs, more examples, 300 simulations
-	@$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many \
-	  tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit
-	@$(MAKE) --no-print-directory simulate SEEDS=300
+	@nice -n 19 $(SIMULATE) 300 > $(VENV)/.simulations 2>&1 & simulations=$$!; \
+	$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many \
+	  tests/installation tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit; status=$$?; \
+	wait $$simulations || status=1; grep -v ' left$$' $(VENV)/.simulations; exit $$status
 
 test-all: test test-long ## run test and test-long
 
@@ -78,7 +81,7 @@ fuzz: dev ## fuzz every parser and encoder for crashes and for cost per byte (CA
 	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)
 
 simulate: dev ## run SEEDS=1000 cluster simulations (SEEDS=17:17 replays seed 17) in two processes
-	@PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py $(SEEDS)
+	@$(SIMULATE) $(SEEDS)
 
 leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost or outlives its TTL, and report timings
 	@LEASES=$(LEASES) $(BIN)/pytest -q tests/integration/test_leases.py

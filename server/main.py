@@ -5,6 +5,7 @@ Each command imports its heavy dependencies lazily, so that `--help`, `--version
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import sys
@@ -242,6 +243,7 @@ def _prepare_process(*, inspectable: bool = False) -> None:
 
 def main() -> NoReturn:
     """Run the command. Exit codes: 0 after a requested stop, 1 for a startup or usage error, 70 for a fatal error."""
+    gc.set_threshold(100_000)  # imports create many objects, none of them garbage; a started node sets its own
     from holdfast.server.config import ConfigError
 
     # Accept long options with a single dash, as `holdfast` does.

@@ -1,5 +1,7 @@
-"""What is installed here. `holdfastd`, `holdfast-chaos` and `holdfast-bench` begin in this file, so that a missing part
-is one line that says what to install."""
+"""Entry points of `holdfastd`, `holdfast-chaos` and `holdfast-bench`, which check the installation first.
+
+A missing extra then causes a one-line error that says what to install, instead of an ImportError.
+"""
 
 from __future__ import annotations
 
@@ -9,41 +11,41 @@ import os
 import sys
 
 NODE = ("cryptography", "msgspec", "pysyncobj", "rocksdict", "structlog")
-"""Some of what the extra `server` installs; a client alone has none of it."""
+"""Modules that the `server` extra installs and a client-only installation lacks."""
 
 DISTRIBUTIONS = {"holdfast", "holdfast_client", "holdfast_secrets"}
-"""Those whose files are the package `holdfast`. The first was this one's name, and is somebody else's on PyPI."""
+"""Distributions that install the `holdfast` package. `holdfast`, the name in 0.1.0, is another project on PyPI."""
 
 
 def holdfastd() -> None:
-    """A node."""
+    """Run the `holdfastd` command."""
     _run("holdfastd", "holdfast.server.main", "server")
 
 
 def holdfast_chaos() -> None:
-    """The chaos harness, which runs nodes."""
+    """Run the `holdfast-chaos` command."""
     _run("holdfast-chaos", "holdfast.chaos.cli", "server,chaos")
 
 
 def holdfast_bench() -> None:
-    """The benchmarks, which run nodes."""
+    """Run the `holdfast-bench` command."""
     _run("holdfast-bench", "holdfast.benchmarks.__main__", "server,bench")
 
 
 def has_node() -> bool:
-    """Whether a node can be run from this installation."""
+    """Return whether this installation can run a node."""
     return importlib.util.find_spec("holdfast.server") is not None and not _missing()
 
 
 def how_to_install(extras: str) -> str:
-    """What to type for a part that is missing."""
+    """Return instructions for installing the comma-separated `extras`."""
     if importlib.util.find_spec("holdfast.server") is None:
         return f"Replace holdfast-client by holdfast-secrets[{extras}], as docs/getting-started/install.md says."
     return f"Type: pip install 'holdfast-secrets[{extras}]'"
 
 
 def overlap() -> str:
-    """What is wrong when two distributions wrote their files into this package; empty when there is one."""
+    """Return an error message if several distributions installed the `holdfast` package, otherwise an empty string."""
     folder = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
     found = {name.partition("-")[0] for name in os.listdir(folder) if name.endswith(".dist-info")} & DISTRIBUTIONS
     if len(found) < 2:

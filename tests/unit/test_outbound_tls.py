@@ -1,4 +1,4 @@
-"""Outbound TLS on this Python. tests/integration/test_installation.py repeats it on the newest one."""
+"""Outbound TLS on this Python. tests/installation/test_installation.py repeats it on the newest one."""
 
 import pytest
 from support.tls_clients import CLIENTS, deviations
