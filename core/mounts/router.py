@@ -15,7 +15,7 @@ import msgspec
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, Kind, Mount, MountTable
-from holdfast.core.mounts.undeclared_parameters import declared_only
+from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.contract import Action
 from holdfast.core.plugin.fields import Field, parse
@@ -110,6 +110,11 @@ class Route(msgspec.Struct, frozen=True):
         name = self.mount_path.removeprefix(AUTH_PREFIX).partition("/")[0]
         return "system" if name == "sys" else name
 
+    @property
+    def endpoint(self) -> Endpoint:
+        """The key under which the path's undeclared parameters are classified."""
+        return _endpoint(self.mount, self.mount_path, self.path_spec)
+
     def __repr__(self) -> str:
         return f"<Route {self.spec.help!r}>"
 
@@ -121,12 +126,14 @@ class DeclaredAction:
     members: its declared parameters.
     fields: the captures of its path.
     sudo: whether it requires the sudo capability.
+    endpoint: see Route.
     """
 
     action: Action
     members: Mapping[str, Field]
     fields: Mapping[str, str] = field(repr=False)
     sudo: bool
+    endpoint: Endpoint
 
 
 class Router:
@@ -171,7 +178,7 @@ class Router:
                 " KV version 1 mount, run `holdfast kv enable-versioning`"
             )
         operation = _operation(found.spec, request)
-        data, ignored = parse_parameters(request, operation.fields, free_form=operation.free_form)
+        data, ignored = parse_parameters(request, operation.fields, found.endpoint, free_form=operation.free_form)
         return Route(
             spec=operation,
             path_spec=found.spec,
@@ -201,7 +208,7 @@ class Router:
             return None
         if operation.action is None:
             return None
-        return DeclaredAction(operation.action, operation.fields, found.fields, sudo=found.spec.sudo)
+        return DeclaredAction(operation.action, operation.fields, found.fields, found.spec.sudo, found.endpoint)
 
     def find(self, table: MountTable, path: str, operation: Operation, scope: Scope) -> MatchedPath:
         """Match a path, without validating the rest of the request. Raises the same errors as `route`."""
@@ -263,12 +270,12 @@ class Router:
 
 
 def parse_parameters(
-    request: Request, declared: Mapping[str, Field], *, free_form: bool = False
+    request: Request, declared: Mapping[str, Field], endpoint: Endpoint, *, free_form: bool = False
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return a request's parsed parameters and the names of the ignored ones. Raises InvalidArgument."""
     data, ignored = request.data, tuple[str, ...]()
     if request.lenient and not free_form:
-        data, ignored = declared_only(data, declared, path=request.path)
+        data, ignored = declared_only(data, declared, endpoint, path=request.path)
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 
 
@@ -282,8 +289,21 @@ class MatchedPath(msgspec.Struct, frozen=True):
     mount_path: str
     mount: Mount | None
 
+    @property
+    def endpoint(self) -> Endpoint:
+        return _endpoint(self.mount, self.mount_path, self.spec)
+
     def __repr__(self) -> str:
         return f"<MatchedPath {self.spec.help!r}>"
+
+
+def _endpoint(mount: Mount | None, mount_path: str, spec: PathSpec) -> Endpoint:
+    if mount is not None:
+        return Endpoint(AUTH_PREFIX + mount.type if mount.kind is Kind.AUTH else mount.type, spec.pattern)
+    if mount_path.startswith(AUTH_PREFIX):
+        return Endpoint(mount_path.removesuffix("/"), spec.pattern)
+    name, _, below = mount_path.partition("/")  # sys/ consists of many system mounts
+    return Endpoint(name, (below + spec.pattern).removesuffix("/"))
 
 
 def _prefix(mount: SystemMount, scope: Scope) -> str:

@@ -3,54 +3,67 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
+from holdfast.common.durations import parse_seconds
+from holdfast.core.mounts.vault_parameters import Rejected, classify
 from holdfast.core.plugin.fields import Field, Object, repeats_path
 from holdfast.proto.errors import InvalidArgument
 
-_UNSAFE_TO_IGNORE = frozenset(
-    (
-        "allowed_entity_aliases", "backup", "bound_instance_group", "bound_region",
-        "bound_service_account_namespace_selector", "bound_zone", "client_tls_cert", "client_tls_key",
-        "credential_config", "enforce_leaf_not_after_behavior", "entity_alias", "entropy_source",
-        "excluded_dns_domains", "excluded_email_addresses", "excluded_ip_ranges", "excluded_uri_domains",
-        "identity_token_audience",
-        "issuer_ref", "iv", "jwks_pairs", "key_usage", "managed_key_id", "managed_key_name", "max_age", "migrate",
-        "not_after", "password_hash", "path_suffix", "pem_keys", "permitted_email_addresses", "permitted_ip_ranges",
-        "permitted_uri_domains", "pgp_keys", "project_id", "provider_config", "recovery_pgp_keys", "recovery_shares",
-        "recovery_threshold", "role_tag", "root_token_pgp_key", "rotation_period", "rotation_schedule",
-        "self_managed_password", "service_accounts", "signature_context", "user_claim_json_pointer",
-        "username_as_alias",
-    )
-)  # fmt: skip
-"""Vault parameters that Holdfast does not support on every path and that are unsafe to ignore: doing so could return
-keys unencrypted or drop a restriction.
-"""
+_VALUE_SIZE_MAX = 64
+"""Longer strings and lists are never a default value, so they are not examined."""
+
+
+class Endpoint(NamedTuple):
+    """A declared path, as `vault_parameters.classify` identifies it."""
+
+    mount: str
+    pattern: str
 
 
 def declared_only(
-    data: Mapping[str, Any], declared: Mapping[str, Field], *, path: str = "", within: str = ""
+    data: Mapping[str, Any], declared: Mapping[str, Field], endpoint: Endpoint, *, path: str = "", within: str = ""
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return the declared parameters and the names of non-empty undeclared ones, including those of nested objects.
 
-    Vault ignores unknown parameters, and its clients rely on that. Raises InvalidArgument for a parameter that is
-    unsafe to ignore.
+    Vault ignores unknown parameters, and its clients rely on that. Raises InvalidArgument for a parameter that Vault
+    implements and that is unsafe to ignore.
     """
     accepted, ignored = dict[str, Any](), list[str]()
     for name, value in data.items():
         field = declared.get(name)
         if field is None:
-            if value and not repeats_path(path, value):
-                if name in _UNSAFE_TO_IGNORE:
+            if not value:
+                continue
+            if isinstance(entry := classify(*endpoint, name), Rejected):
+                if not requests_nothing(entry, value):
                     raise InvalidArgument(
-                        f"Holdfast does not support {name} on this path, and ignoring it would change the"
-                        " meaning of the request: remove the parameter if you do not need it",
+                        f"Holdfast does not support {name} on this path, and ignoring it would change the meaning of"
+                        f" the request: {entry.reason}. Remove the parameter if you do not need it",
                         field=within + name,
                     )
+            elif not repeats_path(path, value):
                 ignored.append(within + name)
             continue
         if isinstance(field, Object) and field.members is not None and isinstance(value, dict):
-            value, nested = declared_only(value, field.members, path=path, within=f"{within}{name}.")
+            value, nested = declared_only(value, field.members, endpoint, path=path, within=f"{within}{name}.")
             ignored += nested
         accepted[name] = value
     return accepted, tuple(ignored)
+
+
+def requests_nothing(entry: Rejected, value: object) -> bool:
+    """Return whether a rejected parameter's value is empty or accepted, in any spelling that Vault's clients use."""
+    if not value:
+        return True
+    if isinstance(value, str | list) and len(value) > _VALUE_SIZE_MAX:
+        return False
+    if not entry.accepts and isinstance(value, str) and (value.lower() == "false" or parse_seconds(value) == 0):
+        return True  # the CLI sends false and 0 as strings
+    return _items(value) in (set(), *map(_items, entry.accepts))
+
+
+def _items(value: object) -> set[str]:
+    """Return the lowercase items of a list or of a comma-separated string."""
+    items = value if isinstance(value, list) else str(value).split(",")
+    return {str(item).strip().lower() for item in items} - {""}

@@ -317,7 +317,9 @@ class Admission:
         call.mount_type = route.mount_type
         data, call.ignored = None if request.data else cached.defaults, ()
         if data is None:
-            data, call.ignored = parse_parameters(request, route.spec.fields, free_form=route.spec.free_form)
+            data, call.ignored = parse_parameters(
+                request, route.spec.fields, route.endpoint, free_form=route.spec.free_form
+            )
         assert call.now is not None, "set by the cache lookup"
         compute = self.contexts.compute(call, route)
         subrequest = partial(self.subrequest, call, txn, token)

@@ -238,7 +238,7 @@ class ActionRunner:
         return partial(self._authorize, action=declared.action, sudo=declared.sudo, asks=asks, waited=waited)
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
-        data, ignored = parse_parameters(request, declared.members)
+        data, ignored = parse_parameters(request, declared.members, declared.endpoint)
         response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
         return msgspec.structs.replace(response, warnings=(*response.warnings, *ignored_parameters_warning(ignored)))
 

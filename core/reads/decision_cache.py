@@ -203,7 +203,7 @@ def _defaults(request: Request, route: Route) -> Mapping[str, Any] | None:
     """Return the parameter values of an equal request that sends none, or None if some are required."""
     try:
         bare = msgspec.structs.replace(request, data={})
-        return parse_parameters(bare, route.spec.fields, free_form=route.spec.free_form)[0]
+        return parse_parameters(bare, route.spec.fields, route.endpoint, free_form=route.spec.free_form)[0]
     except InvalidArgument:
         return None
 

@@ -76,3 +76,20 @@ async def test_a_plain_secret_says_how_soon_it_is_to_be_read_again() -> None:
     for data, seconds in (({"ttl": "1h"}, 3600), ({"lease": 60}, 60), ({"ttl": "soon"}, 0), ({"a": 1}, 0)):
         await node.ask("update", "plain/a", data)
         assert (await node.core.handle(node.request("read", "plain/a"))).lease_duration_s == seconds
+
+
+@pytest.mark.parametrize("value", [None, "", 0, False, [], {}, "false", "0", "0s", [""]])
+async def test_a_rejected_parameter_is_accepted_if_it_requests_nothing(value: object) -> None:
+    node = await CoreNode().bootstrap()
+    assert not (await lenient(node, "update", "auth/token/roles/r", {"path_suffix": value})).warnings
+
+
+async def test_a_rejected_parameter_is_rejected_in_a_namespace_and_from_a_cached_decision() -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/auth/people", {"type": "userpass"})
+    for _ in range(3):
+        await lenient(node, "update", "team/auth/people/users/amy", {"password": "long-password"})
+        with pytest.raises(InvalidArgument, match="does not support password_hash") as caught:
+            await lenient(node, "update", "team/auth/people/users/amy", {"password_hash": "amy"})
+        assert "amy" not in str(caught.value)

@@ -1,0 +1,269 @@
+"""Classifies the parameters of Vault 1.21 that Holdfast does not implement, on the paths that it serves.
+
+A parameter is `Harmless` only if ignoring it can neither widen access nor change a result that a client relies on.
+Every other parameter is `Rejected`. A parameter that an operation declares is implemented and is not looked up here.
+
+`tests/integration/test_vault_parameters.py` compares this table with the OpenAPI document of a real Vault, and
+`docs/reference/vault-parameters.md` is generated from it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
+
+from holdfast.core.plugin.forms import matches
+
+
+@dataclass(frozen=True)
+class Classification:
+    """Parameters that are unimplemented for the same reason.
+
+    names: separated by spaces.
+    reason: a lowercase clause for the documentation and for errors.
+    paths: globs that limit the entry to some of the mount's path patterns, separated by spaces.
+    """
+
+    names: str
+    reason: str
+    _: KW_ONLY
+    paths: str = "*"
+
+    def covers(self, name: str, pattern: str) -> bool:
+        """Return whether the entry classifies a parameter of the path with this pattern."""
+        return name in self.names.split() and any(matches(glob, pattern) for glob in self.paths.split())
+
+
+@dataclass(frozen=True)
+class Harmless(Classification):
+    """Parameters that are ignored with a warning."""
+
+
+@dataclass(frozen=True)
+class Rejected(Classification):
+    """Parameters that fail the request, unless their value is empty.
+
+    accepts: other values that request nothing, such as Vault's default, which Terraform and hvac send.
+    """
+
+    _: KW_ONLY
+    accepts: tuple[object, ...] = ()
+
+
+_ALIAS_METADATA = Rejected("alias_metadata", "set custom_metadata on the entity alias instead")
+_MANAGED_KEYS = Rejected("managed_key_id managed_key_name", "managed keys are not available")
+_SNAPSHOT_READ = Rejected("read_snapshot_id", "snapshots cannot be loaded for reading")
+_SNAPSHOT_RECOVERY = Rejected("recover_snapshot_id", "single objects cannot be recovered from a snapshot")
+_ROOT_ROTATION = (
+    Rejected("rotation_period rotation_schedule rotation_window", "root credentials are not rotated on a schedule"),
+    Harmless("disable_automated_rotation", "root credentials are not rotated on a schedule"),
+)
+_WORKLOAD_IDENTITY = (
+    Rejected("identity_token_audience", "workload identity federation is not available"),
+    Harmless("identity_token_ttl", "it applies only with identity_token_audience"),
+)
+_LDAP_CONNECTION = (
+    Rejected("client_tls_cert client_tls_key", "no client certificate is sent to the LDAP server"),
+    Rejected("tls_min_version", "the minimum is TLS 1.2", accepts=("tls10", "tls11", "tls12")),
+    Rejected("tls_max_version", "TLS 1.2 or 1.3 is negotiated", accepts=("tls12", "tls13")),
+    Rejected("dereference_aliases", "alias handling is not configurable", accepts=("never",)),
+    Harmless("deny_null_bind", "an empty password is always rejected"),
+)
+_LDAP_LOGIN = (
+    *_LDAP_CONNECTION,
+    _ALIAS_METADATA,
+    Rejected("anonymous_group_search use_token_groups use_pre111_group_cn_behavior", "groups come from groupfilter"),
+    Rejected("enable_samaccountname_login", "use userfilter to accept other names"),
+    Rejected("username_as_alias", "the entity alias is the directory's name for the user"),
+    Harmless("connection_timeout", "request_timeout also limits connecting"),
+)
+_JWT = (
+    _ALIAS_METADATA,
+    Rejected("jwks_pairs", "use jwks_url, with one mount for each key set"),
+    Rejected("provider_config distributed_claim_access_token", "groups are read only from the token's groups_claim"),
+    Rejected("oidc_response_mode", "the provider must respond in the query", accepts=("query",)),
+    Rejected("oidc_response_types", "only the authorization code flow is available", accepts=("code",)),
+    Rejected("max_age", "the time of authentication is not checked"),
+    Rejected("user_claim_json_pointer", "user_claim must name a top-level claim"),
+    Harmless("unsupported_critical_cert_extensions", "a certificate with an unknown critical extension is rejected"),
+    Harmless("verbose_oidc_logging", "tokens and claims are never logged"),
+)
+
+CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
+    "sys": (
+        Rejected(
+            "pgp_keys root_token_pgp_key recovery_pgp_keys backup", "keys are not encrypted with PGP on this path"
+        ),
+        Rejected("recovery_shares recovery_threshold", "use secret_shares and secret_threshold"),
+        Harmless("stored_shares", "auto-unseal providers do not store key shares"),
+        Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
+        Rejected("user_lockout_config", "the lockout settings are fixed"),
+        Rejected("external_entropy_access", "random bytes come from the operating system"),
+        Rejected("entropy_source", "random bytes come from the operating system", accepts=("platform",)),
+        Harmless("seal_wrap", "all stored data is encrypted with the keyring, which the seal protects"),
+        Harmless("plugin_name plugin_version", "type selects the plug-in, and a node has one version of each"),
+        Harmless("allowed_managed_keys delegated_auth_accessors", "it grants access to a feature that does not exist"),
+        Harmless("identity_token_key", "plug-ins are not issued identity tokens"),
+        Harmless("trim_request_trailing_slashes", "it affects only how paths are spelled"),
+        Harmless("local", "audit devices are always local to their cluster", paths="audit/*"),
+        Rejected("namespace", "send the namespace in the X-Vault-Namespace header", paths="capabilities-self"),
+        Rejected("absolute_rate_limit_exempt_paths", "use rate_limit_exempt_paths"),
+        Harmless("inheritable", "a namespace's quota always applies to its descendants"),
+        Rejected("secondary_rate", "requests cannot be grouped by entity"),
+        Harmless("context generic_mount_paths", "it affects only names in the document", paths="internal/specs/*"),
+    ),
+    "identity": (
+        Rejected("entity_id", "use canonical_id", paths="entity-alias*"),
+        Rejected("id", "use the id/ path to update by ID", paths="entity/name/* group/name/*"),
+        Rejected("allowed_client_id", "the list of providers cannot be filtered", paths="oidc/provider"),
+    ),
+    "cubbyhole": (_SNAPSHOT_READ,),
+    "auth/token": (
+        Rejected("entity_alias allowed_entity_aliases", "a token can have only the entity of its parent"),
+        Rejected("path_suffix", "use a separate role for tokens that are revoked together"),
+        Rejected("lease", "use ttl"),
+        Rejected("token", "send the token in the body of a POST request", paths="lookup"),
+        Harmless("token", "the path applies to the calling token", paths="lookup-self renew-self"),
+    ),
+    "auth/approle": (_ALIAS_METADATA,),
+    "auth/aws": (
+        _ALIAS_METADATA,
+        *_ROOT_ROTATION,
+        *_WORKLOAD_IDENTITY,
+        Rejected("role_arn", "workload identity federation is not available", paths="config/client"),
+        Harmless("max_retries", "the client retries a failed login"),
+    ),
+    "auth/azure": (
+        _ALIAS_METADATA,
+        *_ROOT_ROTATION,
+        *_WORKLOAD_IDENTITY,
+        Rejected("environment", "set the cloud's endpoints explicitly", accepts=("AzurePublicCloud",)),
+        Harmless("max_retries max_retry_delay retry_delay", "the client retries a failed login"),
+        Harmless("root_password_ttl", "no root password is generated"),
+    ),
+    "auth/cert": (
+        _ALIAS_METADATA,
+        Rejected("lease", "use token_ttl"),
+        Rejected("ocsp_this_update_max_age", "the age of OCSP responses is not configurable"),
+        Harmless("ocsp_max_retries", "the client retries a failed login"),
+        Harmless("ocsp_cache_size role_cache_size", "it affects only performance"),
+        Harmless("enable_metadata_on_failures", "the reason for a failed login is in the node's log"),
+    ),
+    "auth/gcp": (
+        _ALIAS_METADATA,
+        *_ROOT_ROTATION,
+        *_WORKLOAD_IDENTITY,
+        Rejected("service_account_email", "workload identity federation is not available"),
+        Rejected("bound_instance_group bound_region bound_zone", "use the parameter's plural name"),
+        Rejected("project_id", "use bound_projects"),
+        Rejected("service_accounts", "use bound_service_accounts"),
+        Rejected("add_group_aliases", "projects, folders and organizations are not mapped to groups"),
+        Rejected("gce_metadata iam_metadata", "the alias metadata is not configurable", accepts=("default",)),
+        Harmless("google_certs_endpoint", "Vault ignores it too"),
+    ),
+    "auth/github": (
+        _ALIAS_METADATA,
+        Rejected("ttl max_ttl", "use token_ttl and token_max_ttl"),
+    ),
+    "auth/jwt": _JWT,
+    "auth/kerberos": (
+        *_LDAP_LOGIN,
+        Rejected("token_bound_cidrs token_explicit_max_ttl token_max_ttl token_no_default_policy", "set it in config"),
+        Rejected("token_num_uses token_period token_policies token_ttl", "set it in config"),
+        Rejected("token_type", "set it in config", accepts=("default", "default-service")),
+    ),
+    "auth/kubernetes": (
+        _ALIAS_METADATA,
+        Rejected("bound_service_account_namespace_selector", "use bound_service_account_namespaces"),
+        Rejected("pem_keys", "only the API server verifies tokens"),
+        Rejected("use_annotations_as_alias_metadata", "set custom_metadata on the entity alias instead"),
+    ),
+    "auth/ldap": (
+        *_LDAP_LOGIN,
+        *_ROOT_ROTATION,
+        Harmless("password_policy rotation_url", "the bind password is not rotated"),
+    ),
+    "auth/oidc": _JWT,
+    "auth/radius": (
+        _ALIAS_METADATA,
+        Harmless("dial_timeout", "RADIUS uses UDP, so only read_timeout applies"),
+    ),
+    "auth/userpass": (
+        _ALIAS_METADATA,
+        Rejected("password_hash", "bcrypt hashes cannot be imported, so send the password"),
+    ),
+    "aws": (
+        *_ROOT_ROTATION,
+        *_WORKLOAD_IDENTITY,
+        Rejected("role_arn", "workload identity federation is not available", paths="config/root"),
+    ),
+    "database": (
+        *_ROOT_ROTATION,
+        _SNAPSHOT_READ,
+        _SNAPSHOT_RECOVERY,
+        Rejected("credential_config", "set password_policy on the connection"),
+        Rejected("self_managed_password", "static roles are rotated with the connection's account"),
+        Harmless("plugin_version", "a node has one version of each plug-in"),
+    ),
+    "gcp": (
+        *_ROOT_ROTATION,
+        *_WORKLOAD_IDENTITY,
+        Rejected("service_account_email", "workload identity federation is not available", paths="config"),
+    ),
+    "kv": (
+        _SNAPSHOT_READ,
+        Rejected("exclude_deleted", "lists include secrets whose current version is deleted"),
+        Harmless("version", "it applies only to reads", paths="data/*"),
+    ),
+    "ldap": (
+        *_LDAP_CONNECTION,
+        *_ROOT_ROTATION,
+        Rejected("credential_type", "only passwords are managed", accepts=("password", 1)),
+        Rejected("ttl max_ttl", "set the TTLs on each role or library", paths="config"),
+        Harmless("groupattr groupdn groupfilter anonymous_group_search", "the engine does not look up groups"),
+        Harmless("use_token_groups use_pre111_group_cn_behavior max_page_size", "the engine does not look up groups"),
+        Harmless("case_sensitive_names discoverdn enable_samaccountname_login", "it applies only to logins"),
+        Harmless("userfilter username_as_alias", "it applies only to logins"),
+        Harmless("dn username", "the role determines the account", paths="rotate-role/*"),
+    ),
+    "pki": (
+        _MANAGED_KEYS,
+        Rejected("key_usage", "a CA's key usage is fixed", accepts=("CertSign,CRLSign",)),
+        Rejected("issuer_ref", "use the issuer/ path or the role to select an issuer", accepts=("default",)),
+        Rejected("revocation_signature_algorithm", "the issuer's key determines how CRLs are signed"),
+        Rejected("skid", "the subject key identifier is derived from the key"),
+        Rejected("cert_metadata", "certificates are stored without metadata"),
+        Rejected("cross_cluster_revocation unified_crl unified_crl_on_existing_paths", "there is no unified CRL"),
+        Harmless("alt_names ip_sans other_sans uri_sans", "the CSR determines the names", paths="*sign-verbatim*"),
+        Harmless("common_name exclude_cn_from_sans", "the CSR determines the names", paths="*sign-verbatim*"),
+        Harmless("serial_number user_ids", "the CSR determines the subject", paths="*sign-verbatim*"),
+        Harmless("not_after not_before_duration ttl", "a CSR has no validity period", paths="*intermediate/*"),
+        Harmless("exported", "an existing key is never exported", paths="intermediate/cross-sign"),
+        Harmless("issuer_name", "signing does not create an issuer", paths="*sign-intermediate"),
+        Harmless("backend", "the request path determines the mount"),
+        Harmless("issuer_safety_buffer tidy_expired_issuers", "expired issuers are retained until they are deleted"),
+        Harmless("tidy_revocation_list", "entries are retained unless tidy_revoked_certs is set"),
+        Harmless("tidy_cert_metadata tidy_cmpv2_nonce_store tidy_move_legacy_ca_bundle", "no such data is stored"),
+        Harmless("tidy_cross_cluster_revoked_certs tidy_revoked_cert_issuer_associations", "no such data is stored"),
+        Harmless("tidy_revocation_queue revocation_queue_safety_buffer", "no such data is stored"),
+        Harmless("min_startup_backoff_duration max_startup_backoff_duration pause_duration", "tidy paces itself"),
+        Harmless("maintain_stored_certificate_counts publish_stored_certificate_count_metrics", "it adds only metrics"),
+    ),
+    "ssh": (_MANAGED_KEYS, _SNAPSHOT_READ, _SNAPSHOT_RECOVERY),
+    "transit": (
+        _MANAGED_KEYS,
+        Rejected("iv", "the IV is always random"),
+        Rejected("signature_context", "Ed25519ph and Ed25519ctx are not available"),
+        Rejected("cmac mac_length", "CMAC is not available"),
+        Rejected("hybrid_key_type_ec hybrid_key_type_pqc", "hybrid keys are not available"),
+    ),
+}
+"""The entries of each mount type. An auth method's type has the prefix "auth/"."""
+
+
+def classify(mount: str, pattern: str, name: str) -> Classification | None:
+    """Return the entry for an undeclared parameter, or None if Vault does not have the parameter either.
+
+    mount: a key of CLASSIFICATION. pattern: the path's pattern, relative to the mount.
+    """
+    return next((entry for entry in CLASSIFICATION.get(mount, ()) if entry.covers(name, pattern)), None)

@@ -1,0 +1,155 @@
+"""Every parameter in a real Vault's OpenAPI document is implemented, rejected or classified as harmless."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+import requests
+from support.http_node import Node
+from support.vault_server import vault_server
+
+from holdfast.core.mounts.vault_parameters import CLASSIFICATION, Harmless, Rejected, classify
+
+pytestmark = pytest.mark.requires("vault")
+
+Json = dict[str, Any]
+
+CAPTURE = re.compile(r"\{[^}]*\}")
+NOT_IN_VAULT = {"transform"}
+"""Engines that Vault's Community edition does not have."""
+
+
+@dataclass(frozen=True)
+class Operation:
+    """An operation of an OpenAPI document. greedy: the last capture may contain slashes."""
+
+    verb: str
+    path: str
+    parameters: Json
+    free_form: bool
+    greedy: bool
+    lists_only: bool
+
+    def serves(self, other: "Operation") -> bool:
+        pattern = "[^/]+".join(map(re.escape, CAPTURE.split(self.path))) + (".*" if self.greedy else "")
+        return self.verb == other.verb and re.fullmatch(pattern, CAPTURE.sub("x", other.path)) is not None
+
+
+@dataclass(frozen=True)
+class Undeclared:
+    """A parameter that Vault has and Holdfast's operation does not declare. path: Vault's, with its captures."""
+
+    verb: str
+    path: str
+    mount: str
+    pattern: str
+    name: str
+    default: Any
+
+
+def operations(document: Json) -> Iterator[Operation]:
+    for path, item in document["paths"].items():
+        captures = item.get("parameters", [])
+        greedy = any("May contain slashes" in capture.get("description", "") for capture in captures)
+        for verb in item.keys() & {"get", "post", "patch", "delete"}:
+            schema = item[verb].get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+            if "$ref" in schema:
+                schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
+            query = {
+                parameter["name"]: parameter.get("schema", {})
+                for parameter in (*captures, *item[verb].get("parameters", ()))
+                if parameter["in"] == "query" and parameter["name"] != "list"
+            }
+            parameters = {**schema.get("properties", {}), **query}
+            free_form = schema.get("additionalProperties") is True
+            lists_only = any(
+                entry["name"] == "list" and entry.get("required") for entry in item[verb].get("parameters", ())
+            )
+            yield Operation(verb, path.strip("/"), parameters, free_form, greedy, lists_only)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with Node(tmp_path_factory.mktemp("parameters") / "node") as started:
+        yield started
+
+
+@pytest.fixture
+def session(node: Node) -> Iterator[requests.Session]:
+    with requests.Session() as opened:
+        opened.trust_env, opened.headers["X-Vault-Token"] = False, node.token
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def undeclared(node: Node) -> list[Undeclared]:
+    """Mount every engine and auth method in both products, and compare their documents."""
+    catalog = node.read("sys/plugins/catalog")
+    mounts: dict[str, Json] = {f"sys/mounts/{name}": {"type": name} for name in set(catalog["secret"]) - NOT_IN_VAULT}
+    mounts |= {f"sys/auth/{name}": {"type": name} for name in set(catalog["auth"]) - {"token"}}
+    mounts["sys/mounts/kv"]["options"] = {"version": "1"}  # version 2 is at secret/
+    with vault_server() as vault:
+        for path, data in mounts.items():
+            node.write(path, **data)
+            vault.client.write_data(path, data=data)
+        theirs = list(operations(vault.client.read("sys/internal/specs/openapi")))
+    ours = list(operations(node.read("sys/internal/specs/openapi")))
+    found, compared = [], 0
+    for operation in theirs:
+        candidates = [own for own in ours if own.path[:3] == operation.path[:3] and own.serves(operation)]
+        own = min(candidates, key=lambda own: (own.greedy, own.path.count("{")), default=None)
+        if own is None or own.free_form:
+            continue
+        compared += len(operation.parameters)
+        *mount, pattern = f"{own.path}/".split("/", 2 if own.path.startswith("auth/") else 1)
+        mount_type = "kv" if mount == ["secret"] else "/".join(mount)
+        verb = "list" if own.lists_only else own.verb
+        found += [
+            Undeclared(verb, operation.path, mount_type, pattern.removesuffix("/"), name, schema.get("default"))
+            for name, schema in operation.parameters.items()
+            if name not in own.parameters
+        ]
+    assert compared > 2000, "the documents were not matched up"
+    return found
+
+
+def test_every_parameter_is_classified(undeclared: list[Undeclared]) -> None:
+    missing = [
+        f"{item.name} at {item.path}" for item in undeclared if classify(item.mount, item.pattern, item.name) is None
+    ]
+    assert not missing, "declare these parameters, or add them to core/mounts/vault_parameters.py"
+
+
+def test_no_entry_is_stale(undeclared: list[Undeclared]) -> None:
+    used = {(item.mount, item.name, classify(item.mount, item.pattern, item.name)) for item in undeclared}
+    stale = [
+        f"{name} of {mount}"
+        for mount, entries in CLASSIFICATION.items()
+        for entry in entries
+        for name in entry.names.split()
+        if (mount, name, entry) not in used
+    ]
+    assert not stale, "remove these parameters from core/mounts/vault_parameters.py"
+
+
+def test_a_node_rejects_exactly_the_rejected_parameters_and_never_a_default(
+    node: Node, session: requests.Session, undeclared: list[Undeclared]
+) -> None:
+    def is_rejected(item: Undeclared, value: Any) -> bool:
+        url = f"https://127.0.0.1:{node.port}/v1/{CAPTURE.sub('x', item.path)}"
+        data = {"params" if item.verb in ("get", "list") else "json": {item.name: value}}
+        response = session.request(item.verb.upper(), url, verify=node.ca, timeout=60, **data)
+        return response.status_code == 400 and f"does not support {item.name} " in response.text
+
+    wrong = []
+    for item in undeclared:
+        entry = classify(item.mount, item.pattern, item.name)
+        if isinstance(entry, Harmless) and is_rejected(item, "x"):
+            wrong.append(f"{item.name} at {item.path} is rejected")
+        if isinstance(entry, Rejected) and not is_rejected(item, "x"):  # "x" is also a segment of the path
+            wrong.append(f"{item.name} at {item.path} is ignored")
+        if isinstance(entry, Rejected) and item.default is not None and is_rejected(item, item.default):
+            wrong.append(f"the default of {item.name} at {item.path} is rejected")
+    assert not wrong
