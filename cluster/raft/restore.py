@@ -17,13 +17,13 @@ from holdfast.cluster.raft.membership_changes import OnChangeDone
 from holdfast.cluster.raft.state_digest import ContentHash
 from holdfast.cluster.raft.state_machine import DATA, RESTORED_SUM, StateMachine, write_restored_header
 from holdfast.proto.errors import Conflict, Corruption, Fatal, HoldfastError
-from holdfast.storage.batch import Precondition
+from holdfast.storage.batch import Precondition, Put
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.home import Reception, StateHome
 from holdfast.storage.keys import CLEAR_NAMES_END, CLEAR_NAMES_START, KeyClass
 from holdfast.storage.store import Store
 
-FORMAT = 1
+FORMAT, FORMAT_WITH_OVERRIDES = 1, 2
 WRITTEN_PER_BATCH = 256
 
 
@@ -33,12 +33,15 @@ class Restoration(msgspec.Struct, frozen=True, array_like=True):
     sha256: the digest of the snapshot file.
     replace_keys: whether the seal configuration and the keyring come from the file; otherwise the current ones remain.
     preconditions: as in a batch; if one fails, nothing is restored.
+    overrides: records with plaintext names that replace the file's. They need FORMAT_WITH_OVERRIDES and feature
+        level 2, because releases up to 0.2.0 cannot apply them.
     """
 
     sha256: Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
     replace_keys: bool
     preconditions: tuple[Precondition, ...] = ()
     format: int = FORMAT
+    overrides: tuple[Put, ...] = ()
 
     def allowed(self, machine: StateMachine) -> bool:
         """Return whether the preconditions hold in the state before the entry."""
@@ -56,7 +59,7 @@ def decode(entry: Entry) -> Restoration:
         restoration = msgspec.msgpack.decode(entry.payload, type=Restoration)
     except MALFORMED as error:
         raise Fatal(f"committed entry {entry.index} cannot be decoded; the node must stop") from error
-    if restoration.format != FORMAT:
+    if restoration.format not in (FORMAT, FORMAT_WITH_OVERRIDES):
         raise Fatal(
             f"committed entry {entry.index} has format {restoration.format}; run a version that supports this format"
         )
@@ -189,6 +192,8 @@ def _complete(content: Reception, machine: StateMachine, entry: Entry, restorati
             current_records = list(machine.store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END))
             if current_records:
                 store.write(current_records)
+        if restoration.overrides:
+            store.write([(DATA + put.key, bytes(8) + put.value) for put in restoration.overrides])
         total = ContentHash(_sum_of(store))
         clear = store.scan(DATA + CLEAR_NAMES_START, DATA + CLEAR_NAMES_END)
         total.add_all((key[len(DATA) :], stored) for key, stored in clear)

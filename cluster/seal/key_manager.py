@@ -78,7 +78,8 @@ class KeyManager:
             policy = await self._secondary_policy()
             return _pause_s(await self.retirement.step(policy), policy)
         policy = await self._primary_policy()
-        if await count_was_rolled_back(self._consensus, self._seal.barrier):
+        revocation_due = await rotation.revocation_is_due(self._consensus)
+        if revocation_due or await count_was_rolled_back(self._consensus, self._seal.barrier):
             why, reserved = "restore", 0
         elif await promoted(self._consensus, replication_state):
             why, reserved = "promotion", 0
@@ -120,7 +121,8 @@ class KeyManager:
             return KeyPolicy()
 
     async def _rotate(self, why: str) -> float:
-        await rotation.rotate(
+        rotate = rotation.revoke_exposed_terms if await rotation.revocation_is_due(self._consensus) else rotation.rotate
+        await rotate(
             self._consensus, self._seal, random_bytes=self._runtime.random_bytes, now_ms=self._runtime.now_ms()
         )
         self._on_rotation(self._seal.barrier.keyring.active_term, why)

@@ -17,10 +17,15 @@ from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import Conflict
 from holdfast.storage.batch import Batch, Precondition, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keyring import Keyring
+from holdfast.storage.keys import cluster_key
 
 TIMEOUT_S = 10.0
 """How long one proposal or read barrier may take."""
+
+REVOCATION_DUE_KEY = cluster_key("keyring/exposed")
+"""Exists from a forced restore of data keys that a revoked secondary knows until their batch tokens are invalidated."""
 
 _ATTEMPTS_MAX = 5
 
@@ -59,6 +64,25 @@ async def rotate(
     return key_term(seal)
 
 
+async def revocation_is_due(consensus: Consensus) -> bool:
+    """Return whether `revoke_exposed_terms` must run. It needs feature level 2, so it waits for that level."""
+    if await consensus.get(REVOCATION_DUE_KEY) is None:
+        return False
+    seal = await consensus.get(SEAL_KEY)
+    return seal is not None and level_of(seal.value) >= FeatureLevel.V0_3
+
+
+async def revoke_exposed_terms(
+    consensus: Consensus, seal: SealManager, *, random_bytes: Callable[[int], bytes], now_ms: int
+) -> None:
+    """Rotate the data key and invalidate the batch tokens of all earlier terms. Raises the errors of `rotate`."""
+
+    def change(keyring: Keyring) -> Keyring:
+        return keyring.rotated(random_bytes, now_ms=now_ms, revoke_batch_tokens=True)
+
+    await _replace(consensus, seal, change, random_bytes, deletes=(REVOCATION_DUE_KEY,))
+
+
 async def drop_terms(
     consensus: Consensus,
     seal: SealManager,
@@ -92,12 +116,14 @@ async def _replace(
     change: Callable[[Keyring], Keyring],
     random_bytes: Callable[[int], bytes],
     guards: tuple[Precondition, ...] = (),
+    *,
+    deletes: tuple[bytes, ...] = (),
 ) -> None:
     """Replace the stored keyring with a changed one, retrying on a conflict."""
     for _ in range(_ATTEMPTS_MAX):
         await consensus.read_barrier(timeout_s=TIMEOUT_S)
         await seal.refresh()
-        batch = replacing_batch(seal, change, random_bytes, guards)
+        batch = msgspec.structs.replace(replacing_batch(seal, change, random_bytes, guards), deletes=deletes)
         outcome = await consensus.propose(batch, timeout_s=TIMEOUT_S)
         await seal.refresh()
         if not isinstance(outcome, Conflicted):

@@ -16,15 +16,19 @@ import structlog
 from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.quorum import is_majority
-from holdfast.cluster.raft.restore import Restoration
+from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
+from holdfast.cluster.replication import records as replication_records
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState
+from holdfast.cluster.replication.restored_state import revoked_sites, without_revoked
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
 from holdfast.cluster.seal.retained_keyrings import MARKER_KEY, is_retained_keyring
+from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
-from holdfast.storage.batch import Precondition
-from holdfast.storage.feature_level import level_of
+from holdfast.storage.batch import Precondition, Put
+from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keys import CLEAR_NAMES_END
 
 BARRIER_TIMEOUT_S = 10.0
@@ -45,12 +49,13 @@ class Restored(msgspec.Struct, frozen=True):
 
 
 class Head(msgspec.Struct, frozen=True):
-    """The metadata, the seal and the keyrings, which come first in a snapshot file and are checked first."""
+    """The metadata, the seal, the keyrings and the replication state, which come first in a snapshot file."""
 
     metadata: SnapshotMetadata
     seal: bytes
     keyring: bytes
     retained: tuple[bytes, ...] = ()
+    replication: ReplicationState | None = None
 
 
 class Restorer:
@@ -77,7 +82,8 @@ class Restorer:
         async with self._lock:
             await self._distribution.fetch(sha256, [holder])
             head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
-            replace_keys = await self._must_replace_keys(head, force=force)
+            if await self._must_replace_keys(head, force=force):
+                self._surviving_revocations(head)  # fail before the file is distributed
             await self._distribution.prepare(sha256, [holder])
             prepared, unprepared = await self._prepare_members(sha256)
             marker = await self._consensus.get(MARKER_KEY)
@@ -87,6 +93,8 @@ class Restorer:
             retained = Precondition(MARKER_KEY, 0 if marker is None else marker.revision)
             # The key checks must still hold when the entry is applied.
             restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision), retained))
+            if replace_keys:
+                restoration = self._with_revocations(restoration, head)
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
             return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))
@@ -106,6 +114,40 @@ class Restorer:
                 " nodes are then sealed, and must be unsealed with the snapshot's key shares"
             )
         return bool(problem)
+
+    def _with_revocations(self, restoration: Restoration, head: Head) -> Restoration:
+        """Return a restoration that replaces the keys, amended so that it undoes no revocation of a secondary."""
+        unchanged = Precondition(REPLICATION_STATE_KEY, self._raft.state.revision(REPLICATION_STATE_KEY))
+        overrides = self._surviving_revocations(head)
+        return msgspec.structs.replace(
+            restoration,
+            preconditions=(*restoration.preconditions, unchanged),
+            overrides=overrides,
+            format=FORMAT_WITH_OVERRIDES if overrides else restoration.format,
+        )
+
+    def _surviving_revocations(self, head: Head) -> tuple[Put, ...]:
+        """Return the records that carry this cluster's revocations over a forced restore of its own snapshot. Raise
+        FailedPrecondition if the feature level does not allow that and the snapshot trusts a revoked cluster."""
+        seal, stored = self._raft.state.values([SEAL_KEY, REPLICATION_STATE_KEY])
+        if seal is None or decode_config(seal).cluster_id != head.metadata.cluster_id:
+            return ()
+        earlier = head.replication
+        current = None if stored is None else replication_records.decode(stored, ReplicationState)
+        revoked = [] if earlier is None else revoked_sites(earlier, current)
+        if revoked:
+            names = ", ".join(site.name or site.cluster_id for site in revoked)
+            level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot that trusts a revoked cluster ({names})")
+        if level_of(seal) < FeatureLevel.V0_3:
+            return ()
+        overrides = []
+        if earlier is not None:
+            overrides.append(Put(REPLICATION_STATE_KEY, replication_records.encode(without_revoked(earlier, current))))
+        # A secondary that joined after the snapshot and was revoked knows the snapshot's data keys too.
+        exposed = revoked or self._seal.barrier.keyring.oldest_token_term or self._raft.state.get(REVOCATION_DUE_KEY)
+        if exposed and (earlier is None or earlier.following is None):
+            overrides.append(Put(REVOCATION_DUE_KEY, b"\x01"))
+        return tuple(overrides)
 
     async def _key_problem(self, head: Head) -> str:
         seal_record, keyring_record = await self._consensus.get(SEAL_KEY), await self._consensus.get(KEYRING_KEY)
@@ -163,12 +205,14 @@ def read_head(path: Path) -> Head:
         )
     try:
         config = decode_config(records[SEAL_KEY])
+        stored = records.get(REPLICATION_STATE_KEY)
+        replication = None if stored is None else replication_records.decode(stored, ReplicationState)
     except Fatal as error:
         raise SnapshotDamaged(f"the snapshot's seal cannot be used: {error.message}") from None
     if config.cluster_id != reader.metadata.cluster_id:
         raise SnapshotDamaged("the snapshot's metadata and its seal name different clusters: use another snapshot")
     retained = tuple(value for key, value in records.items() if is_retained_keyring(key))
-    return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained)
+    return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained, replication)
 
 
 def _voters(status: ConsensusStatus) -> Sequence[str]:
