@@ -82,6 +82,7 @@ from holdfast.proto.errors import (
     InvalidArgument,
     NamespaceLocked,
     NoLeader,
+    NotFound,
     NotLeader,
     OutcomeUnknown,
     Overloaded,
@@ -524,6 +525,8 @@ class Core:
             raise
         if call.request.wrap_ttl_s or self._admission.consumes_use(call):
             raise _MustWrite
+        if isinstance(call.found, NotFound) and call.request.operation.writes and self.secondary.primary is not None:
+            raise _MustWrite  # the mount may not have arrived from the primary yet
         admitted = await self._admission.route(call, txn, token)
         if admitted.route.spec.writes:
             raise _MustWrite

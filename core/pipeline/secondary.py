@@ -82,6 +82,11 @@ class SecondaryWrites:
         if self.primary.reachable or isinstance(error, NotFound):
             await self._catch_up(call)
 
+    async def confirm_missing_route(self, call: Call, error: NotFound) -> None:
+        """Catch up with the primary before rejecting a write to a mount or namespace that the copy lacks."""
+        if error is call.found and call.request.operation.writes and not (call.open or call.caught_up):
+            await self._catch_up(call)
+
     async def _catch_up(self, call: Call, mount: bytes = b"") -> None:
         if self.primary is not None:
             await call.trail.decision()

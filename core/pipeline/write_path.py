@@ -18,7 +18,7 @@ from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, Limits
-from holdfast.core.pipeline.committer import Committer
+from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.locks import KeyedLocks
@@ -30,6 +30,7 @@ from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import (
     Fatal,
     HoldfastError,
+    NotFound,
     OutcomeUnknown,
     PermissionDenied,
     Unauthenticated,
@@ -138,8 +139,7 @@ class WritePath:
         before anything is proposed or rejected, and before a handler calls an external server or serves an
         unauthenticated client.
         """
-        first_txn, call.begun = call.begun, None
-        begun, (admitted, lock_key) = await self._committer.evaluate_optimistically(call, self._admit, first_txn)
+        begun, (admitted, lock_key) = await self._first_admission(call)
         call.trail.begin_decision()
         if call.open or admitted.route.spec.asks_outside:
             await call.trail.decision()
@@ -166,6 +166,18 @@ class WritePath:
             finally:
                 self._postprocessor.ended(call)
                 self._count_login_attempt(call)
+
+    async def _first_admission(self, call: Call) -> tuple[Transaction, tuple[Admitted, str]]:
+        """Run `_admit`. On a performance secondary, run it again if the request's mount may not have arrived yet."""
+        first_txn, call.begun = call.begun, None
+        try:
+            return await self._committer.evaluate_optimistically(call, self._admit, first_txn)
+        except NotFound as error:
+            try:
+                await self.secondary.confirm_missing_route(call, error)
+            except Reevaluate:
+                return await self._committer.evaluate_optimistically(call, self._admit)
+            raise
 
     async def _admit(self, call: Call, txn: Transaction) -> tuple[Admitted, str]:
         """Admit a request. Also return the key of the lock that it needs, or "" for none."""

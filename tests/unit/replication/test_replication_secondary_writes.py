@@ -9,6 +9,7 @@ from support.core_node import request_id
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import wire
+from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound, NotLeader, OutcomeUnknown, Unauthenticated, Unavailable
 
 SECRET = {"data": {"a": "1"}}
@@ -66,6 +67,29 @@ async def test_a_write_is_not_rejected_because_the_copy_is_stale() -> None:
         await primary.ask("update", "secret/data/new", SECRET)
         written = await secondary.ask("update", "secret/data/new", {**SECRET, "options": {"cas": 1}})
         assert written["version"] == 2
+
+
+@pytest.mark.parametrize(
+    ("mount", "engine", "path", "data"),
+    [
+        ("sys/mounts/new", "kv", "new/data/x", SECRET),
+        ("team/sys/mounts/new", "kv", "team/new/data/x", SECRET),
+        ("sys/mounts/new", "transit", "new/encrypt/key", {"plaintext": "YQ=="}),
+    ],
+)
+@virtual
+async def test_a_write_reaches_a_mount_that_the_copy_lacks(mount: str, engine: str, path: str, data: dict) -> None:
+    async with primary_and_secondary(TransitEngine()) as (primary, secondary):
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        await primary.ask("update", "sys/namespaces/team")
+        await primary.ask("update", mount, {"type": engine, "options": {"version": "2"} if engine == "kv" else {}})
+        with pytest.raises(Unavailable, match="without its primary"):
+            await secondary.ask("update", path, data)
+        secondary.reconnect(primary)
+        assert await secondary.ask("update", path, data)
+        with pytest.raises(NotFound, match="no mount serves"):
+            await secondary.ask("update", "nowhere/data/x", SECRET)
 
 
 @pytest.mark.parametrize("uses", [1, 3])
