@@ -6,12 +6,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict
 
 from holdfast.cluster.replication.replication import Replication
-from holdfast.core.plugin import Boolean, Field, Operation, PathSpec, Response, Text
+from holdfast.core.plugin import Boolean, Field, Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.proto.errors import InvalidArgument, Unavailable
-from holdfast.server.replication.unsent.service import UnsentChanges
+from holdfast.server.replication.unsent.service import LISTED_MAX, UnsentChanges
 
 _PATH: dict[str, Field] = {"path": Text("Select only the changes at or below this path.", default="")}
+_PAGE: dict[str, Field] = {
+    "after": Text("Continue after this path: the value of `next` in the previous response.", default=""),
+    "limit": Integer(
+        f"The number of changes in the response. Default: {LISTED_MAX}. With `limit` or `after`, the response omits"
+        " `secrets` and `other_records`, which are not paginated.",
+        minimum=1,
+        maximum=LISTED_MAX,
+    ),
+}
 _FORCE: dict[str, Field] = {
     "force": Boolean("Also re-apply changes that have a conflict. Requires `path`.", default=False)
 }
@@ -33,7 +42,7 @@ class UnsentPaths:
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths below `sys/replication`."""
         operations = {
-            Operation.READ: act(self._list, "List the unsent changes.", _PATH),
+            Operation.READ: act(self._list, "List the unsent changes.", _PATH | _PAGE),
             Operation.UPDATE: act(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),
             Operation.DELETE: act(self._discard, "Permanently discard all unsent changes."),
         }
@@ -51,10 +60,12 @@ class UnsentPaths:
         ]
 
     async def _list(self, ctx: ActionContext) -> Response:
-        summary = await self._changes.summarize()
+        path, after, limit = ctx.data["path"], ctx.data["after"], ctx.data["limit"]
+        summary = {} if after or limit else await self._changes.summarize()
         if not self._replication.has_primary_data:
             return Response(data=summary | {"changes": None}, warnings=(_NOT_COPIED,))
-        return Response(data=summary | {"changes": await self._changes.list_changes(ctx.data["path"])})
+        page = await self._changes.list_changes(path, after=after, limit=limit or LISTED_MAX)
+        return Response(data=summary | asdict(page))
 
     async def _read(self, ctx: ActionContext) -> Response:
         return Response(data=await self._changes.read_secret(ctx.fields["path"]))
@@ -66,7 +77,7 @@ class UnsentPaths:
         if not self._replication.has_primary_data:
             raise Unavailable(_NOT_COPIED)
         result = await self._changes.apply(path, force=force)
-        self._event("unsent_applied", applied=len(result.applied), skipped=len(result.skipped))
+        self._event("unsent_applied", applied=len(result.applied), skipped=result.skipped_count)
         return Response(data=asdict(result))
 
     async def _discard(self, ctx: ActionContext) -> Response:

@@ -14,6 +14,7 @@ from holdfast.client.replication import DR
 from holdfast.proto.errors import FailedPrecondition
 
 _UNSENT = f"{DR}/unsent"
+_PAGE_SIZE = 1000
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
@@ -43,11 +44,19 @@ def list_changes(app: App, path: str) -> None:
       holdfast operator replication unsent list
       holdfast operator replication unsent list secret/myapp
     """
+    changes: list[Mapping[str, Any]] = []
+    parameters = {"path": path, "limit": _PAGE_SIZE, "after": ""}
     with app.client() as client:
-        response = client.logical.read(_UNSENT, {"path": path} if path else None)
-    changes = (response.data or {}).get("changes")
-    if changes is None:
-        raise FailedPrecondition("; ".join(response.warnings) or "this cluster runs an older version: upgrade it")
+        while True:
+            response = client.logical.read(_UNSENT, parameters)
+            page = response.data or {}
+            if page.get("changes") is None:
+                outdated = "this cluster runs an older version: upgrade it"
+                raise FailedPrecondition("; ".join(response.warnings) if "changes" in page else outdated)
+            changes += page["changes"]
+            if not page["next"]:
+                break
+            parameters["after"] = page["next"]
     app.show({"data": {"changes": changes}}, lambda: _table(changes) if changes else "No unsent changes.")
 
 
@@ -87,10 +96,12 @@ def apply(app: App, path: str, force: bool, yes: bool) -> None:  # noqa: FBT001
         applied += result["applied"]
         if not result["more"]:
             break
-    skipped = result["skipped"]
-    summary = f"Changes re-applied: {len(applied)}. Skipped: {len(skipped)}."
+    skipped, skipped_count = result["skipped"], result["skipped_count"]
+    summary = f"Changes re-applied: {len(applied)}. Skipped: {skipped_count}."
+    if skipped_count > len(skipped):
+        summary += f" The first {len(skipped)} follow; `unsent list` shows all of them."
     app.show(
-        {"data": {"applied": applied, "skipped": skipped}},
+        {"data": {"applied": applied, "skipped": skipped, "skipped_count": skipped_count}},
         lambda: f"{summary}\n\n{_table(skipped)}" if skipped else summary,
     )
 

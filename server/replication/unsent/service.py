@@ -23,6 +23,9 @@ from holdfast.storage.transaction import Transaction
 APPLIED_MAX = 1000
 """How many changes one request applies."""
 
+LISTED_MAX = 1000
+"""How many listed or skipped changes one response describes."""
+
 BATCH_CHANGES, BATCH_BYTES = 50, 512 * 1024
 ATTEMPTS = 5
 RECORDS_SHOWN_MAX = 100
@@ -32,11 +35,21 @@ _RECORD_OVERHEAD_BYTES = 4096
 
 
 @dataclass
+class Page:
+    """A part of the list of changes. next: where the following page starts; empty on the last page."""
+
+    changes: list[dict[str, Any]] = field(default_factory=list)
+    next: str = ""
+
+
+@dataclass
 class ApplyResult:
-    """more: whether the request stopped at APPLIED_MAX."""
+    """skipped: the first LISTED_MAX of the `skipped_count` changes that are blocked or have a conflict.
+    more: whether the request stopped at APPLIED_MAX."""
 
     applied: list[dict[str, Any]] = field(default_factory=list)
     skipped: list[dict[str, Any]] = field(default_factory=list)
+    skipped_count: int = 0
     more: bool = False
 
 
@@ -76,15 +89,22 @@ class UnsentChanges:
             ]
             return {"secrets": secrets, "other_records": sum(catalog.count_other_records() for catalog in catalogs)}
 
-    async def list_changes(self, path: str = "") -> list[dict[str, Any]]:
-        """The changes at or below a path that the present state does not include."""
-        listed: list[dict[str, Any]] = []
+    async def list_changes(self, path: str = "", *, after: str = "", limit: int = LISTED_MAX) -> Page:
+        """Return one page of the changes at or below a path that the present state does not include, sorted by path.
+
+        after: `next` of the previous page. A page exceeds `limit` only to include all changes of its last path."""
+        page = Page()
         async with self._catalogs() as catalogs:
-            for turn, change in enumerate(await self._select(catalogs, path), 1):
+            selected = [change for change in await self._select(catalogs, path) if not after or change.path > after]
+            for turn, change in enumerate(sorted(selected, key=lambda change: change.path), 1):
                 await throttle(turn)
-                if (plan := await change.plan(self._begin())) is not None:
-                    listed.append(_describe(change, plan))
-        return listed
+                if (plan := await change.plan(self._begin())) is None:
+                    continue
+                if len(page.changes) >= limit and change.path != page.changes[-1]["path"]:
+                    page.next = page.changes[-1]["path"]
+                    break
+                page.changes.append(_describe(change, plan))
+        return page
 
     async def read_secret(self, path: str) -> dict[str, Any]:
         """The newest retained version of a KV secret. Raises NotFound."""
@@ -138,7 +158,8 @@ class UnsentChanges:
         if txn.writes and not await self._commit(txn.batch()):
             return 0
         result.applied += applied
-        result.skipped += skipped
+        result.skipped += skipped[: LISTED_MAX - len(result.skipped)]
+        result.skipped_count += len(skipped)
         return handled
 
     async def _commit_pages(self, pages: Sequence[dict[str, bytes | None]], planned: Transaction) -> bool:

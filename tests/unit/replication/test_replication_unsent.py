@@ -77,7 +77,7 @@ class Failover:
         )
 
     async def listed(self) -> dict[str, str]:
-        return {one["path"]: f"{one['action']} {one['status']}" for one in await self.unsent.list_changes()}
+        return {one["path"]: f"{one['action']} {one['status']}" for one in (await self.unsent.list_changes()).changes}
 
 
 async def put(node: CoreNode, path: str, value: str) -> None:
@@ -254,3 +254,22 @@ async def test_leases_are_reapplied_with_their_indexes() -> None:
     }
     await sites.unsent.apply()
     assert sites.paris.consensus.records.keys() == london.consensus.records.keys()
+
+
+async def test_the_list_is_paginated_and_the_skipped_changes_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    sites = await Failover.start()
+    await sites.promote()
+    for name in "edcba":
+        await put(sites.london, f"secret/{name}", "1")
+    await sites.unsent.apply("secret/b")
+    first = await sites.unsent.list_changes("secret", limit=2)
+    await sites.unsent.apply("secret/a")  # does not shift the following page
+    second = await sites.unsent.list_changes("secret", after=first.next, limit=2)
+    assert [change["path"] for change in first.changes + second.changes] == [f"secret/{name}" for name in "acde"]
+    assert (first.next, second.next) == ("secret/c", "")
+
+    for name in "cde":
+        await put(sites.paris, f"secret/{name}", "2")
+    monkeypatch.setattr("holdfast.server.replication.unsent.service.LISTED_MAX", 2)
+    result = await sites.unsent.apply("secret")
+    assert (len(result.skipped), result.skipped_count) == (2, 3)
