@@ -29,18 +29,27 @@ class Keys:
         verify: bool = True,
         pgp_keys: Sequence[str] = (),
         age_recipients: Sequence[str] = (),
+        rotate_root_key: bool = False,
     ) -> RekeyStatus:
-        """Start a rekey, which generates new key shares for the same root key.
+        """Start a rekey, which generates new key shares.
 
         verify: require a threshold of the new shares to be submitted before they become active.
         pgp_keys, age_recipients: public keys to encrypt the new shares to, one per share.
+        rotate_root_key: also replace the root key, which invalidates all batch tokens. Implies `verify`.
 
-        Raises FailedPrecondition if a rekey is already in progress.
+        Raises FailedPrecondition if a rekey is already in progress, or if the root key cannot be rotated.
 
             nonce = client.keys.rekey_init(shares=5, threshold=3).nonce
         """
         return self._run(
-            keys.rekey_init(shares, threshold, verify=verify, pgp_keys=pgp_keys, age_recipients=age_recipients)
+            keys.rekey_init(
+                shares,
+                threshold,
+                verify=verify,
+                pgp_keys=pgp_keys,
+                age_recipients=age_recipients,
+                rotate_root_key=rotate_root_key,
+            )
         )
 
     def rekey_status(self) -> RekeyStatus:

@@ -15,6 +15,7 @@ class RekeyStatus:
     progress: the number of current shares submitted.
     verification_nonce: identifies the verification in progress.
     verification_progress: the number of new shares submitted towards `threshold`.
+    rotate_root_key: whether the new shares are for a new root key.
     """
 
     set_id: str
@@ -28,6 +29,7 @@ class RekeyStatus:
     verification_progress: int = 0
     recipients: str = ""
     fingerprints: tuple[str, ...] = ()
+    rotate_root_key: bool = False
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,7 @@ from holdfast.client.key_results import (
     RotationPolicy,
 )
 from holdfast.client.retry import Effect
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.proto.v1 import keys_pb2 as pb
 
 _SERVICE = Service("KeysService", pb)
@@ -28,7 +29,13 @@ _IN_FORCE = {
 
 
 def rekey_init(
-    shares: int, threshold: int, *, verify: bool, pgp_keys: Sequence[str], age_recipients: Sequence[str]
+    shares: int,
+    threshold: int,
+    *,
+    verify: bool,
+    pgp_keys: Sequence[str],
+    age_recipients: Sequence[str],
+    rotate_root_key: bool = False,
 ) -> Call[RekeyStatus]:
     """Build the call that starts a rekey."""
     request = pb.RekeyInitRequest(
@@ -37,8 +44,9 @@ def rekey_init(
         skip_verification=not verify,
         pgp_keys=[text(key, name="pgp_keys") for key in pgp_keys],
         age_recipients=[text(key, name="age_recipients") for key in age_recipients],
+        rotate_root_key=rotate_root_key,
     )
-    return _SERVICE.call("RekeyInit", _rekey, Effect.ONCE, request)
+    return _SERVICE.call("RekeyInit", _root_rotation if rotate_root_key else _rekey, Effect.ONCE, request)
 
 
 def rekey_status() -> Call[RekeyStatus]:
@@ -131,6 +139,15 @@ def _share(share: str) -> str:
 
 
 def _rekey(response: Any) -> RekeyStatus:
+    return _state(response.state)
+
+
+def _root_rotation(response: pb.RekeyInitResponse) -> RekeyStatus:
+    if not response.state.rotate_root_key:
+        raise FailedPrecondition(
+            "the server is too old to rotate the root key, and has started an ordinary rekey: cancel it with"
+            " `holdfast operator rekey -cancel`, and upgrade every node"
+        )
     return _state(response.state)
 
 

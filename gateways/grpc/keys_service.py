@@ -33,6 +33,8 @@ class KeysService:
             "pgp_keys": list(message.pgp_keys),
             "age_recipients": list(message.age_recipients),
         }
+        if message.rotate_root_key:  # omitted otherwise, because the leader may still run 0.2.0
+            data["rotate_root_key"] = True
         return pb.RekeyInitResponse(state=_rekey(await ask(self._handle, call, Operation.UPDATE, _REKEY, data)))
 
     @rpc

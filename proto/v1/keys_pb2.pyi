@@ -29,12 +29,17 @@ class RekeyInitRequest(_message.Message):
     SKIP_VERIFICATION_FIELD_NUMBER: _builtins.int
     PGP_KEYS_FIELD_NUMBER: _builtins.int
     AGE_RECIPIENTS_FIELD_NUMBER: _builtins.int
+    ROTATE_ROOT_KEY_FIELD_NUMBER: _builtins.int
     secret_shares: _builtins.int
     """1 to 255; 0 means 5."""
     secret_threshold: _builtins.int
     """2 to `secret_shares`, or 1 with a single share. 0 means 3, or `secret_shares` if that is smaller."""
     skip_verification: _builtins.bool
     """Activate the new shares without verification. If the response is then lost, so are the shares."""
+    rotate_root_key: _builtins.bool
+    """Also replace the root key, and invalidate all batch tokens. Needs feature level 2, and implies verification.
+    Release 0.2.0 ignores this field: check `rotate_root_key` in the response.
+    """
     @_builtins.property
     def pgp_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """PGP public keys to encrypt the shares to, one per share, ASCII-armored or base64."""
@@ -53,10 +58,11 @@ class RekeyInitRequest(_message.Message):
         skip_verification: _builtins.bool = ...,
         pgp_keys: _abc.Iterable[_builtins.str] | None = ...,
         age_recipients: _abc.Iterable[_builtins.str] | None = ...,
+        rotate_root_key: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_recipients", b"age_recipients", "pgp_keys", b"pgp_keys", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "skip_verification", b"skip_verification"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_recipients", b"age_recipients", "pgp_keys", b"pgp_keys", "rotate_root_key", b"rotate_root_key", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "skip_verification", b"skip_verification"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -77,6 +83,7 @@ class RekeyState(_message.Message):
     VERIFICATION_PROGRESS_FIELD_NUMBER: _builtins.int
     RECIPIENTS_FIELD_NUMBER: _builtins.int
     FINGERPRINTS_FIELD_NUMBER: _builtins.int
+    ROTATE_ROOT_KEY_FIELD_NUMBER: _builtins.int
     set_id: _builtins.str
     """The ID of the active set of shares, and its threshold."""
     required: _builtins.int
@@ -92,6 +99,8 @@ class RekeyState(_message.Message):
     verification_progress: _builtins.int
     recipients: _builtins.str
     """"pgp" or "age" if the new shares are returned encrypted."""
+    rotate_root_key: _builtins.bool
+    """Whether the new shares are for a new root key."""
     @_builtins.property
     def fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -108,10 +117,11 @@ class RekeyState(_message.Message):
         verification_progress: _builtins.int = ...,
         recipients: _builtins.str = ...,
         fingerprints: _abc.Iterable[_builtins.str] | None = ...,
+        rotate_root_key: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprints", b"fingerprints", "nonce", b"nonce", "progress", b"progress", "recipients", b"recipients", "required", b"required", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "set_id", b"set_id", "verification_nonce", b"verification_nonce", "verification_progress", b"verification_progress", "verification_required", b"verification_required"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprints", b"fingerprints", "nonce", b"nonce", "progress", b"progress", "recipients", b"recipients", "required", b"required", "rotate_root_key", b"rotate_root_key", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "set_id", b"set_id", "verification_nonce", b"verification_nonce", "verification_progress", b"verification_progress", "verification_required", b"verification_required"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -38,7 +38,8 @@ def create_batch_token(running: Running) -> str:
 
 def rotate_root_key(running: Running) -> None:
     with running.client(timeout_s=60) as client:
-        eventually(lambda: write(running, "sys/rekey/init", rotate_root_key=True), "all public keys are known")
+        started = eventually(lambda: client.keys.rekey_init(rotate_root_key=True), "all public keys are known")
+        assert started.rotate_root_key
         client.keys.rekey_cancel()
         Holdfast(running)("operator rekey -init -rotate-root-key -key-shares=1 -key-threshold=1")
         nonce = client.keys.rekey_status().nonce

@@ -118,14 +118,13 @@ def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
         "age_recipients": [key.strip() for key in ",".join(flags["age_recipients"]).split(",") if key.strip()],
     }
     with app.client() as client:
-        if flags["rotate_root_key"]:
-            counts = {"secret_shares": shares, "secret_threshold": threshold}
-            client.logical.write("sys/rekey/init", {"rotate_root_key": True, **counts, **recipients})
-            status = client.keys.rekey_status()
-        else:
-            status = client.keys.rekey_init(
-                shares=shares, threshold=threshold, verify=flags["verify"] is not False, **recipients
-            )
+        status = client.keys.rekey_init(
+            shares=shares,
+            threshold=threshold,
+            verify=flags["verify"] is not False,
+            rotate_root_key=flags["rotate_root_key"],
+            **recipients,
+        )
     if flags["recover_from"]:
         _recover(app, flags["recover_from"], status.nonce, yes=True)
         return
