@@ -1,7 +1,8 @@
-"""Checks the replication guarantees across a failover, for the CopiedWrites workload."""
+"""Checks the replication guarantees across a failover, for the ReplicatedWrites workload."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -42,6 +43,33 @@ class CopiedIsKept:
             f" {missing} were unsent and are listed",
             {"acknowledged": len(written), "reported": len(reported), "not_sent": missing},
         )
+
+
+@dataclass(frozen=True)
+class DecryptsAfterRotations:
+    """Checks that both clusters can decrypt their data after each of them has rotated the data key.
+
+    Every secret of the promoted cluster must have its value, and the old primary must pass the readiness check.
+    """
+
+    name: str = "decrypts-after-rotations"
+
+    def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
+        recorded = list(operations(entries))
+        final = {op.invoke.f: op for op in recorded if op.invoke.process.startswith(FINAL)}
+        if not final.keys() >= {"ready", "verify"}:
+            return Verdict(self.name, None, "the final state of the clusters was not read")
+        if final["ready"].outcome != "ok":
+            return Verdict(self.name, False, "the old primary did not become a secondary that can be promoted")
+        if final["verify"].outcome != "ok":
+            return Verdict(self.name, False, "the secrets of the promoted cluster cannot be read")
+        if wrong := list(_value(final["verify"])):
+            return Verdict(self.name, False, f"{len(wrong)} secrets have a wrong value", {"wrong": wrong[:SHOWN_MAX]})
+        rotations = Counter(op.invoke.node for op in recorded if op.invoke.f == "rotate" and op.outcome == "ok")
+        if len(rotations) < 2:
+            return Verdict(self.name, None, "the data key was not rotated in both clusters")
+        summary = f"both clusters decrypt their data after {rotations.total()} key rotations"
+        return Verdict(self.name, True, summary, {"rotations": dict(rotations)})
 
 
 def _reported(done: Sequence[Operation], written: dict[str, Operation]) -> set[str]:

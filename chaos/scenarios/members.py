@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.chaos.checkers.availability import ServesThrough
 from holdfast.chaos.checkers.final_state import NothingReadable, NoUnexpectedEnd
-from holdfast.chaos.checkers.replication import CopiedIsKept
+from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.membership import clone, leave_behind, replace_member, restore_image, step_down, take_image
 from holdfast.chaos.nemesis.processes import kill
@@ -56,7 +56,7 @@ SCENARIOS = [
     # When the original primary returns, it becomes a secondary of the promoted cluster.
     Scenario(
         name="lost-site",
-        summary="Two clusters lose their leaders and their link; the primary fails and the secondary is promoted.",
+        summary="During key rotations, two clusters lose their leaders and their link; then the secondary is promoted.",
         workload=[ReplicatedWrites()],
         timeline=[
             at(2, kill("leader"), until=6),
@@ -67,6 +67,6 @@ SCENARIOS = [
             at(24, do("the other cluster is promoted", promote_second_cluster)),
         ],
         duration_s=32,
-        invariants=[CopiedIsKept(), NothingReadable(), NoUnexpectedEnd()],
+        invariants=[CopiedIsKept(), DecryptsAfterRotations(), NothingReadable(), NoUnexpectedEnd()],
     ),
 ]

@@ -1,7 +1,8 @@
 """The replication workload: writes that are replicated to a second cluster.
 
 Clients write to whichever cluster accepts writes, while the primary is polled for replication progress. Every write
-that the primary reported as replicated must survive a failover.
+that the primary reported as replicated must survive a failover. The data key is rotated throughout, in whichever
+cluster is a primary.
 """
 
 from __future__ import annotations
@@ -34,11 +35,13 @@ class ReplicatedWrites:
     nodes: the size of the second cluster.
     clients: the number of client threads.
     rate: the maximum writes per second of each client.
+    rotation_interval_s: the pause between rotations of the data key.
     """
 
     nodes: int = 3
     clients: int = 4
     rate: float = 25.0
+    rotation_interval_s: float = 1.0
     timeout_s: float = 3.0
     name: str = "copied-writes"
 
@@ -47,6 +50,7 @@ class ReplicatedWrites:
         world.facts.setdefault(MARKERS, []).append(_marker(world))
         world.elsewhere = secondary = world.cluster.start_second_cluster("copy", self.nodes)
         with world.cluster.client(timeout_s=30.0) as client:
+            client.keys.configure_rotation(keep_terms=1)  # so that every rotation starts a re-encryption
             client.logical.write(f"{DR}/primary/enable", {})
             activation = client.logical.write(f"{DR}/primary/secondary-token", {"id": "copy"}).data or {}
         with secondary.client(timeout_s=30.0) as client:
@@ -58,6 +62,8 @@ class ReplicatedWrites:
     def run(self, world: World, stop: threading.Event) -> None:
         threads = [threading.Thread(target=self._write, args=(world, stop, number)) for number in range(self.clients)]
         threads.append(threading.Thread(target=self._watch, args=(world, stop)))
+        for site, cluster in ((HERE, world.cluster), (ELSEWHERE, _other(world))):
+            threads.append(threading.Thread(target=self._rotate, args=(world, stop, site, cluster)))
         for thread in threads:
             thread.start()
         for thread in threads:
@@ -66,7 +72,8 @@ class ReplicatedWrites:
     def finish(self, world: World) -> None:
         """Wait until the original primary has become a secondary, then list the secrets of both clusters.
 
-        For the original primary, list the unreplicated writes that it preserved.
+        For the original primary, list the unreplicated writes that it preserved. Also read every secret of the
+        promoted cluster.
         """
         promoted = _other(world)
         follows = world.until(
@@ -74,7 +81,12 @@ class ReplicatedWrites:
             SYNC_TIMEOUT_S,
             every_s=0.2,
         )
-        world.history.note(self.name, "follows", value=follows)
+        ready = world.history.invoke(f"{FINAL}{self.name}", "ready", node=HERE)
+        world.history.complete(ready, "ok" if follows else "fail")
+        verify = world.history.invoke(f"{FINAL}{self.name}", "verify", node=ELSEWHERE)
+        record_call(
+            world.history, verify, partial(_wrong_values, world), writes=False, told=lambda names: {"value": names}
+        )
         for cluster, path in ((promoted, FOLDER), (world.cluster, UNSENT)):
             invoke = world.history.invoke(f"{FINAL}{self.name}", "list", key=path)
             record_call(
@@ -103,6 +115,13 @@ class ReplicatedWrites:
         value = {"v": f"{_marker(world)}-{name}"}
         return record_call(world.history, invoke, lambda: client.kv.put(f"{FOLDER}/{name}", value), writes=True)
 
+    def _rotate(self, world: World, stop: threading.Event, site: str, cluster: Cluster) -> None:
+        """Rotate the data key repeatedly. A secondary rejects that, and an isolated old primary does not."""
+        while not stop.wait(self.rotation_interval_s):
+            invoke = world.history.invoke(f"{self.name}-keys-{site}", "rotate", node=site)
+            with cluster.client(timeout_s=self.timeout_s, max_retries=0) as client:
+                record_call(world.history, invoke, client.keys.rotate, writes=True)
+
     def _watch(self, world: World, stop: threading.Event) -> None:
         while not stop.wait(POLL_INTERVAL_S):
             invoke = world.history.invoke(self.name, "copied", node=HERE)
@@ -129,6 +148,13 @@ def _status(cluster: Cluster) -> dict[str, Any]:
     with contextlib.suppress(errors.HoldfastError), cluster.client(timeout_s=2.0) as client:
         return dict(client.logical.read(f"{DR}/status").data or {})
     return {}
+
+
+def _wrong_values(world: World) -> list[str]:
+    """Read every secret of the promoted cluster, and return the names of those that differ from what was written."""
+    with _other(world).client(timeout_s=30.0) as client:
+        values = {name: client.kv.get(f"{FOLDER}/{name}").data for name in client.kv.list(FOLDER)}
+    return sorted(name for name, value in values.items() if value != {"v": f"{_marker(world)}-{name}"})
 
 
 def _names(cluster: Cluster, path: str) -> list[str]:

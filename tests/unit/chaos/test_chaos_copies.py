@@ -3,7 +3,7 @@
 import pytest
 
 from holdfast.chaos.checkers.contract import Evidence
-from holdfast.chaos.checkers.replication import CopiedIsKept
+from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.history import History
 
@@ -38,3 +38,22 @@ def judge(there: list[str], unsent: list[str], *, copied: int = 2) -> bool | Non
 )
 def test_the_checker_of_copies(there: list[str], unsent: list[str], copied: int, ok: bool | None) -> None:
     assert judge(there, unsent, copied=copied) is ok
+
+
+@pytest.mark.parametrize(
+    ("rotated", "ready", "verify", "wrong", "ok"),
+    [
+        (["here", "elsewhere"], "ok", "ok", [], True),
+        (["here", "here"], "ok", "ok", [], None),
+        (["here", "elsewhere"], "fail", "ok", [], False),
+        (["here", "elsewhere"], "ok", "fail", None, False),
+        (["here", "elsewhere"], "ok", "ok", ["a"], False),
+    ],
+)
+def test_the_checker_of_rotations(rotated: list[str], ready: str, verify: str, wrong: object, ok: bool | None) -> None:
+    history = History(None, Clock())
+    for site in rotated:
+        history.complete(history.invoke("keys", "rotate", node=site), "ok")
+    history.complete(history.invoke("final-copies", "ready"), ready)
+    history.complete(history.invoke("final-copies", "verify"), verify, value=wrong)
+    assert DecryptsAfterRotations().check(history.entries, Evidence(None, {})).ok is ok  # type: ignore[arg-type]
