@@ -4,6 +4,7 @@ import pytest
 from support.released import install
 from support.running import Running, eventually, running_cluster
 
+from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.replication import promote
 
@@ -90,3 +91,72 @@ def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None
         eventually(lambda: status(london, DR)["mode"] == "secondary" and status(london, DR)["whole"], "london follows")
         assert read(paris, "sys/feature-level")["level"] == 1
         eventually(lambda: write(paris, "sys/feature-level")["level"] == 2, "the level is raised")
+
+
+@pytest.mark.timeout(300)
+def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented_order() -> None:
+    with (
+        running_cluster(1, use_release) as london,
+        running_cluster(1, use_release) as paris,
+        running_cluster(1, use_release) as rome,
+    ):
+        write(london, "sys/mounts/payments", type="kv", options={"version": "2"})
+        write(london, "sys/mounts/own", type="kv", local=True)
+        write(london, "sys/policies/acl/app", policy='path "secret/*" { capabilities = ["create", "read"] }')
+        tokens = {}
+        for name, base in (("paris", DR), ("rome", PERFORMANCE)):
+            write(london, f"{base}/primary/enable")
+            tokens[name] = write(london, f"{base}/primary/secondary-token", id=name)["token"]
+        write(london, f"{PERFORMANCE}/primary/paths-filter/rome", mode="deny", paths=["payments/"])
+        write(paris, f"{DR}/secondary/enable", token=tokens["paris"])
+        write(rome, f"{PERFORMANCE}/secondary/enable", token=tokens["rome"])
+        paris.token = london.token
+        read(rome, "sys/policies/acl/app")
+        with rome.client() as client:
+            app_token = eventually(
+                lambda: client.logical.write("auth/token/create", {"policies": ["app"]}).auth["client_token"], "a token"
+            )
+        stages: list[str] = []
+
+        def check_service(stage: str, primary: Running) -> None:
+            """Write at the primary and through rome, and read there what was written at every stage so far."""
+            stages.append(stage)
+            data = {"stage": stage}
+            eventually(lambda: write(primary, f"payments/data/{stage}", data=data), "the primary accepts writes")
+            write(primary, f"secret/data/primary/{stage}", data=data)
+            with rome.client(token=app_token) as client:
+                eventually(lambda: client.kv.put(f"rome/{stage}", data), f"{stage}: a write through rome")
+            write(rome, f"own/data/{stage}", data=data)
+            for name in stages:
+                shared = [f"secret/data/primary/{name}", f"secret/data/rome/{name}"]
+                for cluster, private in ((primary, "payments"), (rome, "own")):
+                    for path in (*shared, f"{private}/data/{name}"):
+                        assert read(cluster, path)["data"] == {"stage": name}
+            with rome.client() as client, pytest.raises(errors.NotFound):
+                client.logical.read(f"payments/data/{stage}")
+            with pytest.raises(errors.FailedPrecondition):
+                write(rome, "payments/data/from-rome", data=data)
+
+        write(london, "sys/rotate")
+        check_service("released", london)
+        with london.client() as client:
+            with pytest.raises(errors.FailedPrecondition, match="too old to rotate the root key"):
+                client.keys.rekey_init(rotate_root_key=True)
+            client.keys.rekey_cancel()
+        upgrade(paris)
+        upgrade(rome)
+        check_service("mixed", london)
+        upgrade(london)
+        check_service("upgraded", london)
+        eventually(lambda: write(london, "sys/feature-level")["level"] == 2, "the level is raised")
+        write(london, "sys/rotate")
+        check_service("raised", london)
+        assert read(rome, "sys/feature-level")["level"] == 2
+        assert read(london, f"{PERFORMANCE}/primary/paths-filter/rome")["paths"] == ["payments/"]
+
+        catch_up(paris, london, DR)
+        eventually(lambda: status(paris, DR)["whole"], "paris passes the readiness check")
+        london.cluster.nodes[0].kill()
+        with paris.client() as client:
+            promote(client, paris.shares)
+        check_service("promoted", paris)
