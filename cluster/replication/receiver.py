@@ -16,7 +16,7 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication import undo, wire
+from holdfast.cluster.replication import own_revisions, undo, wire
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.copying import FullCopy
 from holdfast.cluster.replication.records import (
@@ -38,8 +38,8 @@ from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY
 from holdfast.cluster.seal.retained_keyrings import MARKER, retention_puts
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.batch import Batch, Change, Precondition, Put, Replicated
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of, with_level
-from holdfast.storage.key_wrapping import can_open, split_link
+from holdfast.storage.feature_level import NEWEST_LEVEL, SEAL_KEY, FeatureLevel, with_level
+from holdfast.storage.key_wrapping import can_open, link_header, split_link
 
 IDLE_S = 1.0
 """The pause when there is no work."""
@@ -86,6 +86,7 @@ class Progress:
     current_s: the send time of the last pull that left this cluster up to date.
     received: the number of records received.
     trouble: the last error; empty after recovery.
+    primary_level: the feature level in the primary's latest response.
     """
 
     state: str = "waiting"
@@ -97,6 +98,7 @@ class Progress:
     repaired: int = 0
     checked_at: int = 0
     trouble: str = ""
+    primary_level: int = NEWEST_LEVEL
 
 
 class Receiver:
@@ -242,6 +244,8 @@ class Receiver:
         before = before or Bookmark(epoch="", usable=True, restored_at=self._raft.state.restored_at)
         if not before.held(self._raft.state.restored_at).behind:
             await self._forget_replaced()
+        async for batch in own_revisions.rewriting_batches(self._raft.state, replication_state.mode):
+            await self._propose(batch)
         _log.info("replication_copies", primary=primary.site.name, node=primary.node)
         copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         bookmark = await copying.run()
@@ -308,7 +312,7 @@ class Receiver:
                     return
                 progress = self.progress
                 progress.state, progress.trouble, progress.heard_s = "following", "", now_s
-                progress.head = pulled.head
+                progress.head, progress.primary_level = pulled.head, pulled.at.feature_level
                 moved = replace(
                     bookmark,
                     index=pulled.at.index,
@@ -396,7 +400,11 @@ class Receiver:
 
     async def commit(self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark) -> None:
         """Commit the primary's changes with a new bookmark. Raises StateChanged and the errors of `propose`."""
-        await self._follow_feature_level(FeatureLevel(position.feature_level), may_lower=bookmark.copying)
+        level = FeatureLevel(position.feature_level)
+        self.progress.primary_level = level
+        if level > self._raft.state.feature_level:  # before any record that needs it
+            await self._propose(self._level_change(level))
+            _log.info("feature_level_followed", feature_level=int(level))
         self._stalled_since_s = None
         keyring, changes = self._raft.state.get(KEYRING_KEY), tuple(changes)
         self._check_keyring(changes)
@@ -406,22 +414,36 @@ class Receiver:
             changes = tuple(replace(change, request=None) for change in changes)
             for puts in undo.undo_records(self._raft.state, changes):
                 await self._propose(Batch(puts=tuple(puts)))
+        lowers = level < self._raft.state.feature_level and self._may_lower_level(bookmark, link)
+        own = self._level_change(level) if lowers else Batch()
         self._seen = await self._propose(
-            Batch(
-                puts=(Put(BOOKMARK_KEY, encode(bookmark)),),
+            replace(
+                own,
+                puts=(*own.puts, Put(BOOKMARK_KEY, encode(bookmark))),
                 replicated=Replicated(changes, position.revision, position.restored_at),
             )
         )
+        if lowers:
+            _log.info("feature_level_followed", feature_level=int(level))
 
-    async def _follow_feature_level(self, level: FeatureLevel, *, may_lower: bool) -> None:
-        """Take the primary's level before any of its records. The level falls only in a copy, which replaces the data:
-        in the feed, a lower level comes from a node of the primary that is behind."""
+    def _level_change(self, level: FeatureLevel) -> Batch:
         seal = self._raft.state.get(SEAL_KEY)
-        if seal is None or level == level_of(seal.value) or (level < level_of(seal.value) and not may_lower):
-            return
+        assert seal is not None, "a cluster that replicates is initialized"
         put, unchanged = Put(SEAL_KEY, with_level(seal.value, level)), Precondition(SEAL_KEY, seal.revision)
-        await self._propose(Batch(puts=(put,), preconditions=(unchanged,)))
-        _log.info("feature_level_followed", feature_level=int(level))
+        return Batch(puts=(put,), preconditions=(unchanged,))
+
+    def _may_lower_level(self, bookmark: Bookmark, link: bytes) -> bool:
+        """Return whether the commit that stores `bookmark` may take a lower feature level from the primary.
+
+        It may only if a copy replaces the data and cannot be rolled back any more. In the feed, a lower level comes
+        from a node of the primary that is behind. A link with a header is a level-2 record that no copy replaces."""
+        if link_header(link) is not None:
+            return False
+        if bookmark.copying and not bookmark.usable:
+            return True
+        before, following = self.bookmark, self._state_tracker.following
+        copied = before is None or following is None or not before.whole or self._must_copy(before, following)
+        return copied and bookmark.whole
 
     def _check_keyring(self, changes: Iterable[Change]) -> None:
         """Raise PrimaryError if the changes would leave this cluster with a keyring that it cannot open."""

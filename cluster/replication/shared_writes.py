@@ -112,6 +112,11 @@ class SharedWrites:
         if not (shared.puts or shared.deletes):
             return await self._raft.propose(own, timeout_s=timeout_s)
         self._check_leads()
+        if self._raft.state.feature_level > self._receiver.progress.primary_level:
+            raise Unavailable(
+                "this secondary is at a higher feature level than its primary, which might misread its writes: run"
+                " `holdfast operator feature-level raise` at the primary"
+            )
         for precondition in own.preconditions:  # the primary cannot check these
             if self._raft.state.revision(precondition.key) != precondition.revision:
                 return Conflicted(precondition.key)

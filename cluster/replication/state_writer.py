@@ -11,9 +11,7 @@ from msgspec.structs import replace
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs
-from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.records import (
-    BOOKMARK_KEY,
     REPLICATION_STATE_KEY,
     Epoch,
     Mode,
@@ -70,20 +68,12 @@ class ReplicationStateWriter:
     def _next(self, before: Sequence[Epoch], *, after: int) -> tuple[Epoch, ...]:
         return epochs.successor(before, after=after, random_bytes=self._runtime.random_bytes)
 
-    def _fence(self, mode: Mode = Mode.DR) -> Batch:
+    def _fence(self) -> Batch:
         """Return a batch that makes all in-flight writes conflict, by rewriting the keyring that they have as a
-        precondition.
-
-        The batch also rewrites the cluster's own records that take their revision from the last restore, because the
-        primary determines that revision from now on.
-        """
-        end = FIRST_KEYS[mode]
-        own = {key: stored[8:] for key, stored in self._raft.state.stored_after(b"", end) if not any(stored[:8])}
+        precondition."""
         keyring = self._raft.state.get(KEYRING_KEY)
         assert keyring is not None, "a cluster that replicates has keys"
-        own[KEYRING_KEY] = keyring.value
-        replaced = (REPLICATION_STATE_KEY, BOOKMARK_KEY)
-        return Batch(puts=tuple(Put(key, value) for key, value in own.items() if key not in replaced))
+        return Batch(puts=(Put(KEYRING_KEY, keyring.value),))
 
     async def _store(self, replication_state: ReplicationState, more: Batch | None = None) -> ReplicationState:
         more = more or Batch()

@@ -98,7 +98,7 @@ class Transitions(Secondaries):
     async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Stop accepting writes and become a secondary without a primary. Secondaries still receive the last writes."""
         replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
-        state, fence = self._raft.state, self._fence(mode)
+        state, fence = self._raft.state, self._fence()
         here = Bookmark(
             epoch=replication_state.epoch.id,
             usable=True,
@@ -171,7 +171,7 @@ class Transitions(Secondaries):
                 role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=replication_state
             )
             replication_state = self._with_fence(replication_state, before.stop_writes_after_s)
-        fence = self._fence(mode)
+        fence = self._fence()
         puts = {put.key: put for put in (*fence.puts, *taken_over.puts)}
         restored_at = self._raft.state.restored_at
         bookmark = self._receiver.bookmark if self._state_tracker.secondary else None
@@ -360,7 +360,7 @@ class Transitions(Secondaries):
             upstream=part.upstream,
         )
         updated = replace(replication_state, upstream=ended) if part is replication_state.upstream else ended
-        await self._store(updated, self._fence(mode))
+        await self._store(updated, self._fence())
         _log.warning("replication_superseded", by=site.name, epoch=theirs[-1].number, after=after)
 
     async def retain_unsent(self) -> None:

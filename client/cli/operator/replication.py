@@ -115,10 +115,11 @@ def revoke_secondary(app: App, name: str) -> None:
 @click.argument("duration")
 @pass_app
 def stop_writes_after(app: App, duration: str) -> None:
-    """Reject writes when all secondaries lag too far.
+    """Stop writes when a secondary is unreachable.
 
-    The primary accepts writes only while a secondary has everything older than DURATION; 0 disables the limit. A
-    promoted secondary then lacks at most that period of writes. A promotion waits for the same duration.
+    The primary accepts writes only while every secondary has reported within DURATION, and one has all writes older
+    than that. After half of DURATION it stops changing external systems. A promotion waits until the old primary has
+    stopped. 0 disables the limit.
 
     \b
     Examples:

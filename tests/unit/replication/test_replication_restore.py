@@ -1,0 +1,224 @@
+"""Restores and feature levels in clusters that replicate. Virtual time."""
+
+import asyncio
+import hashlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+import pytest
+from support.connected_clusters import primary_and_secondary
+from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.snapshot_files import file_of
+from support.two_clusters import clusters, copy, in_step, until
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication import receiver
+from holdfast.cluster.replication.records import Filter, Mode, ReplicationState
+from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
+from holdfast.cluster.snapshot.distribution import Distribution
+from holdfast.cluster.snapshot.restore import Restorer
+from holdfast.cluster.snapshot.spool import Spool
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unavailable
+from holdfast.server.replication.revocation import revoke_secondary
+from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+from holdfast.storage.keys import frame
+
+T = TypeVar("T")
+
+
+class InlineDistribution(Distribution):
+    """Uses no thread, because virtual time would not wait for it."""
+
+    async def work(self, job: Callable[[], T]) -> T:
+        return job()
+
+
+class NoPeers:
+    def serve(self, name: str, handler: object) -> None:
+        """Ignore the handler: the cluster has one node."""
+
+
+async def save(cluster: KeyedCluster) -> bytes:
+    return file_of(await cluster.snapshot(), per_block=50, cluster_id=cluster.parts["a"].site().cluster_id)
+
+
+async def force_restore(cluster: KeyedCluster, file: bytes, folder: Path) -> None:
+    """Restore a file whose keys differ from the cluster's, and leave the cluster sealed."""
+    calls: Any = NoPeers()
+    distribution = InlineDistribution(cluster.raft, calls, Spool(folder), node_id="a", runtime=cluster.runtime("a"))
+    sha256 = hashlib.sha256(file).digest()
+    distribution.spool.path(sha256).write_bytes(file)
+    cluster.raft.on_replaced(lambda _keys_replaced: cluster.seal.seal("the keys were replaced"))
+    restorer = Restorer(cluster.raft, cluster.raft, cluster.seal, distribution, node_id="a")
+    try:
+        assert (await restorer.restore(sha256, holder="a", force=True)).keys_replaced
+    finally:
+        await distribution.stop()
+
+
+async def set_level(cluster: KeyedCluster, level: FeatureLevel) -> None:
+    seal = with_level(cluster.raft.state.values([SEAL_KEY])[0] or b"", level)
+    await cluster.raft.propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
+
+
+async def revoke(primary: KeyedCluster, name: str) -> None:
+    await revoke_secondary(name, primary.parts["a"], primary.raft, primary.seal, primary.runtime("a"))
+
+
+def state_of(cluster: KeyedCluster) -> ReplicationState:
+    state = cluster.parts["a"].state_tracker.current
+    assert state is not None
+    return state
+
+
+@pytest.fixture(autouse=True)
+def drop_terms_early(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.cluster.seal.reencryption.REQUESTS_GONE_MS", 0)
+
+
+@virtual
+async def test_a_forced_restore_undoes_no_revocation_and_no_filter(tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Rome", "Oslo") as (london, rome, oslo):
+        await rome.follow(london, Mode.PERFORMANCE)
+        await oslo.follow(london, Mode.PERFORMANCE)
+        transitions = london.parts["a"].transitions
+        token = await transitions.invite("Milan", ttl_s=3600)
+        file = await save(london)
+        await revoke(london, "Oslo")
+        await revoke(london, "Milan")
+        denied = Filter(paths=("payments/",))
+        await transitions.filter("Rome", denied)
+        await london.drop_old_terms()
+
+        await force_restore(london, file, tmp_path)
+        assert [(entry.id, entry.filter) for entry in state_of(london).secondaries] == [("Rome", denied)]
+        with pytest.raises(PermissionDenied):
+            await transitions.admit(token, b"", oslo.parts["a"].site())
+        await london.restart()
+        await until(lambda: london.raft.state.get(REVOCATION_DUE_KEY) is None, "the data key is rotated")
+        await london.put("shared/later", b"secret")
+        assert london.seal.barrier.keyring.oldest_token_term == 2, "Oslo can create batch tokens of term 1"
+        await rome.catch_up(london)
+        assert [await cluster.get("shared/later") for cluster in (rome, oslo)] == [b"secret", None]
+
+
+@virtual
+async def test_a_forced_restore_invalidates_the_batch_tokens_of_a_secondary_that_joined_later(tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Oslo") as (london, oslo):
+        file = await save(london)
+        await oslo.follow(london, Mode.PERFORMANCE)
+        await revoke(london, "Oslo")
+        await london.drop_old_terms()
+        await force_restore(london, file, tmp_path)
+        await london.restart()
+        await until(lambda: london.seal.barrier.keyring.oldest_token_term == 2, "term 1 validates no batch token")
+
+
+@virtual
+async def test_a_restore_into_a_new_cluster_keeps_the_secondaries_of_the_snapshot(tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Paris", "New") as (london, paris, new):
+        await paris.follow(london)
+        await force_restore(new, await save(london), tmp_path)
+        assert [entry.id for entry in state_of(new).secondaries] == ["Paris"]
+        assert new.raft.state.get(REVOCATION_DUE_KEY) is None
+
+
+@virtual
+async def test_at_feature_level_1_a_forced_restore_that_undoes_a_revocation_is_rejected(tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await set_level(london, FeatureLevel.V0_2)
+        await paris.follow(london)
+        file = await save(london)
+        await revoke(london, "Paris")
+        await london.drop_old_terms()
+        with pytest.raises(FailedPrecondition, match=r"revoked cluster \(Paris\) needs feature level 2"):
+            await force_restore(london, file, tmp_path)
+        await set_level(london, FeatureLevel.V0_3)
+        await force_restore(london, file, tmp_path)
+        assert state_of(london).secondaries == ()
+        await london.restart()
+        await asyncio.sleep(10)
+        assert london.seal.barrier.keyring.oldest_token_term == 0, "the snapshot's level does not allow that field"
+        await set_level(london, FeatureLevel.V0_3)
+        await until(lambda: london.seal.barrier.keyring.oldest_token_term, "the batch tokens are invalidated")
+
+
+@virtual
+async def test_a_restored_primary_with_more_own_records_than_fit_in_a_batch_can_be_demoted() -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        own = [(b"c" + frame(f"{number:017}".encode()), bytes(MAX_BATCH_BYTES // 3)) for number in range(4)]
+        await a.restore(sorted([*await a.snapshot(), *own]))
+        await in_step(b, a)
+        await (await a.leading()).transitions.demote()
+        await (await b.leading()).transitions.promote(force=False)
+        await b.restore(await b.snapshot())
+        await b.write("x", b"1")
+        await in_step(a, b)
+        state = (await a.leader()).state
+        assert all(any((state.stored(key) or b"")[:8]) for key, _ in own), "no revision depends on the primary"
+
+
+@virtual
+async def test_the_own_records_of_a_restored_secondary_keep_a_revision() -> None:
+    async with keyed_clusters("London", "Rome") as (london, rome):
+        await rome.follow(london, Mode.PERFORMANCE)
+        await rome.put("local/token", b"of Rome")
+        await rome.restore(await rome.snapshot())
+        await rome.catch_up(london)
+        assert rome.raft.state.restored_at == 0
+        assert rome.raft.state.revision(rome.seal.barrier.physical("local/token")) > 0
+
+
+async def promote_at_level_1(london: KeyedCluster, paris: KeyedCluster) -> None:
+    """Promote Paris, which has missed that London raised the level."""
+    await set_level(london, FeatureLevel.V0_2)
+    await paris.follow(london)
+    await london.hears_from_secondaries()
+    paris.disconnect(london)
+    await set_level(london, FeatureLevel.V0_3)
+    await paris.promote()
+
+
+@virtual
+async def test_the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await promote_at_level_1(london, paris)
+        await paris.put("shared/x", b"of Paris")
+        commit, levels = receiver.Receiver.commit, set()
+
+        async def recording(self: receiver.Receiver, *arguments: Any) -> None:
+            await commit(self, *arguments)
+            levels.add((arguments[-1].whole, self.state.feature_level))
+
+        monkeypatch.setattr(receiver.Receiver, "commit", recording)
+        paris.reconnect(london)
+        await london.catch_up(paris)
+        assert levels == {(False, FeatureLevel.V0_3), (True, FeatureLevel.V0_2)}
+
+
+@virtual
+async def test_the_level_does_not_fall_while_the_keyring_link_needs_it() -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await promote_at_level_1(london, paris)
+        await london.rotate_root_key()
+        paris.reconnect(london)
+        await until(lambda: "update-primary" in london.parts["a"].receiver.progress.trouble, "London needs a token")
+        await revoke(paris, state_of(paris).secondaries[0].id)
+        await london.follow(paris)
+        assert [cluster.raft.state.feature_level for cluster in (london, paris)] == [2, 1]
+
+
+@virtual
+async def test_a_secondary_above_the_level_of_its_primary_writes_no_shared_data() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await set_level(primary.cluster, FeatureLevel.V0_2)
+        await secondary.catch_up(primary)
+        await asyncio.sleep(2)
+        with pytest.raises(Unavailable, match="feature-level raise"):
+            await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
+        await set_level(primary.cluster, FeatureLevel.V0_3)
+        await asyncio.sleep(2)
+        await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
