@@ -1,7 +1,7 @@
 """The Raft algorithm for one node: pysyncobj's SyncObj with every safety-relevant step replaced.
 
 The inputs are calls, messages and the time; the outputs go to the transport, the journal, the state machine and
-callbacks. The class has no thread or timer, and does no I/O except through its stores. A driver (`driver.py` or the
+callbacks. The class has no thread or timer, and does no I/O except through its stores. A driver (`node.py` or the
 simulator) calls `doTick` soon after `wake` is called, and at `due_s` at the latest. After a Fatal the instance is
 unusable, and the driver stops the node.
 

@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol
 
-from holdfast.core.plugin.actions import Action, ActionContext, Guard, Run
 from holdfast.core.plugin.context import (
     AskElsewhere,
     Caller,
@@ -25,6 +24,7 @@ from holdfast.core.plugin.context import (
     nothing_allowed,
 )
 from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.node_actions import Action, ActionContext, Guard, Run
 from holdfast.core.request import Login, Operation
 from holdfast.proto.errors import Unauthenticated
 
@@ -77,7 +77,7 @@ class OperationSpec:
     asks_outside: its `compute` calls wait for another server. They use a separate pool, so a slow server does not delay
         password hashing or signing.
     frees: this write frees space or needs almost none, so it is allowed when the disks are nearly full.
-    action: runs instead of the handler (`actions.py`). For the core's own engines only.
+    action: runs instead of the handler (`node_actions.py`). For the core's own engines only.
     """
 
     handler: Handler

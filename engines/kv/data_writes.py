@@ -14,9 +14,10 @@ from holdfast.common import json_worker
 from holdfast.common.json_codec import is_expensive_value
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.helpers.json_data import encode_data
+from holdfast.engines.kv.check_and_set import check_options
 from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.details import secret_details, select_version, version_details
-from holdfast.engines.kv.fields import check_options, secret_data, settings
+from holdfast.engines.kv.fields import secret_data, settings
 from holdfast.engines.kv.merge import merge_patch
 from holdfast.engines.kv.records import (
     drop,

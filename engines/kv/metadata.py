@@ -5,8 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
-from holdfast.engines.kv.fields import MOUNT_SETTINGS, check_exists, merge_custom_metadata, settings
+from holdfast.engines.kv.fields import MOUNT_SETTINGS, merge_custom_metadata, settings
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.records import CONFIG, load, load_for_update, new_secret, not_found, read_settings, store
 from holdfast.engines.kv.responses import mount_settings, secret_metadata

@@ -1,35 +1,25 @@
-"""The transit engine's routes and automatic key rotation."""
+"""The transit engine's routes and periodic work."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-import structlog
-
 from holdfast.core.plugin import Field, Operation, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
 from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
 from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
-from holdfast.core.plugin.names import PAGING, scan
+from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.transit import certificates, encryption, hsm, jose, keys, signing, store, versions
+from holdfast.engines.transit import certificates, encryption, jose, keys, signing, versions
 from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
-from holdfast.engines.transit.key_creation import rotate
-from holdfast.engines.transit.keyring import Key
-from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
-
-ROTATIONS = 20
-"""The maximum number of keys rotated in one periodic run."""
-
-
-log = structlog.stdlib.get_logger(__name__)
+from holdfast.engines.transit.key_rotation import rotate_due
 
 
 class TransitEngine:
@@ -49,42 +39,10 @@ class TransitEngine:
         return self._paths
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Purge deleted keys whose recovery window has passed, and rotate keys that are due.
-
-        HSM operations run last, because the HSM may be unavailable.
-        """
+        """Purge deleted keys whose recovery window has passed, and rotate keys that are due."""
         if await recovery.purge_overdue(context, view):
             return True
-        this_hour = store.hour_of(context.now)
-        due = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
-        rotated, in_hsm = 0, list[tuple[str, Key]]()
-        for hour in (hour for hour in due if hour <= this_hour):
-            async for name in scan(view, f"{store.DUE}/{hour}"):
-                key = await store.find(view, name)
-                if key is None or key.rotates_at is None or key.rotates_at > context.now:
-                    continue
-                if key.in_hsm:
-                    in_hsm.append((name, key))
-                    continue
-                if rotated == ROTATIONS:
-                    return True
-                try:
-                    await rotate(context, view, name, key)
-                except FailedPrecondition:
-                    continue  # the key has reached its version limit
-                rotated += 1
-        if rotated:
-            return True
-        for name, key in in_hsm:
-            try:
-                await hsm.rotate(self._hsm, self._planned, context, view, name, key)
-            except FailedPrecondition:
-                continue
-            except (Unavailable, Unimplemented) as error:
-                log.warning("hsm_key_not_rotated", problem=error.reason)
-                return False
-            return True
-        return await destroy_leftover(self._hsm, context, view)
+        return await rotate_due(self._hsm, self._planned, context, view)
 
 
 _NAME = {"name": "The name of the key."}

@@ -1,4 +1,4 @@
-"""Creation and rotation of keys."""
+"""Creation of keys and key versions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.core.plugin import Compute, FeatureLevel, StorageView
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, generate, public_key_bytes
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 _ID_BYTES = 16
 
@@ -48,7 +48,7 @@ async def create_key(
         raise InvalidArgument(
             f"a key of type {kind.name} does not support key derivation with these settings", field="derived"
         )
-    version, secret = await _generate_version(context, kind, key_size, CONVERGENT if convergent else 0)
+    version, secret = await generate_version(context, kind, key_size, CONVERGENT if convergent else 0)
     key = Key(
         id=new_id(context),
         type=kind.name,
@@ -59,19 +59,9 @@ async def create_key(
         convergent=convergent,
         **settings,
     )
-    key = msgspec.structs.replace(key, versions={1: await _separate_cbc(view, key, version)})
+    key = msgspec.structs.replace(key, versions={1: await with_separate_cbc(view, key, version)})
     store.save(view, name, None, key, {1: secret})
     return key
-
-
-async def rotate(context: KeyContext, view: StorageView, name: str, key: Key) -> Key:
-    """Generate and store a new version, and return the updated key."""
-    if key.in_hsm:
-        raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
-    version, secret = await _generate_version(context, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
-    rotated = key.with_version(await _separate_cbc(view, key, version))
-    store.save(view, name, key, rotated, {rotated.latest: secret})
-    return rotated
 
 
 def new_id(context: KeyContext) -> str:
@@ -79,7 +69,7 @@ def new_id(context: KeyContext) -> str:
     return context.random_bytes(_ID_BYTES).hex()
 
 
-async def _separate_cbc(view: StorageView, key: Key, version: Version) -> Version:
+async def with_separate_cbc(view: StorageView, key: Key, version: Version) -> Version:
     """Give a generated AES version a CBC key of its own, unless other software may use its material: an exported key
     must decrypt what it encrypted here, and so must a 0.2.0 node."""
     if not key.type.startswith("aes") or key.derived or key.exportable:
@@ -93,7 +83,7 @@ async def check_restorable(view: StorageView, key: Key) -> None:
         (await view.feature_level()).require(FeatureLevel.V0_3, "Restoring a key that has a separate AES-CBC key")
 
 
-async def _generate_version(
+async def generate_version(
     context: KeyContext, kind: KeyType, key_size: int, convergent: int
 ) -> tuple[Version, Material]:
     secret = await generate(kind, context.random_bytes, context.compute, key_size)

@@ -13,7 +13,8 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.encryption import CONTEXT
-from holdfast.engines.transit.key_creation import create_key, rotate
+from holdfast.engines.transit.key_creation import create_key
+from holdfast.engines.transit.key_rotation import rotate
 from holdfast.engines.transit.key_types import (
     DEFAULT,
     HMAC_BYTES_MAX,

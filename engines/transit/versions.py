@@ -12,7 +12,8 @@ from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import create_version as make_in_hsm
-from holdfast.engines.transit.key_creation import create_key, imported_version, new_id, rotate
+from holdfast.engines.transit.key_creation import create_key, imported_version, new_id
+from holdfast.engines.transit.key_rotation import rotate
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE

@@ -44,7 +44,12 @@ MEMBER_S = 5.0
 
 
 class NodeReplication(Replication):
-    """The replication subsystem of a node. proposing: the consensus that the node's other components write through."""
+    """`Replication` with the parts that need a complete node: the core, the seal, the configuration and metrics.
+
+    The base class needs only Raft and a peer network, so the replication tests and simulations run it alone.
+
+    proposing: the consensus that the node's other components write through.
+    """
 
     def __init__(
         self,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, TypeVar
 
-from holdfast.cluster.raft import driver
+from holdfast.cluster.raft import node
 from holdfast.cluster.raft.outbox import Job, OnJobDone
 
 T = TypeVar("T")
@@ -75,12 +75,12 @@ class LoopWorker:
 
 def run_in_virtual_time(main: Coroutine[Any, Any, T]) -> T:
     """What a coroutine gives, in a loop of its own."""
-    before, driver.Worker = driver.Worker, LoopWorker  # type: ignore[misc, assignment]
+    before, node.Worker = node.Worker, LoopWorker  # type: ignore[misc, assignment]
     try:
         with asyncio.Runner(loop_factory=VirtualLoop) as runner:
             return runner.run(main)
     finally:
-        driver.Worker = before  # type: ignore[misc]
+        node.Worker = before  # type: ignore[misc]
 
 
 def virtual(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:

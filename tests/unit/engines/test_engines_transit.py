@@ -16,7 +16,7 @@ from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.background.worker_pool import WAITING_MAX
 from holdfast.core.plugin.helpers.batches import ITEMS_MAX
 from holdfast.engines.transit import TransitEngine, keys, store
-from holdfast.engines.transit.engine import ROTATIONS
+from holdfast.engines.transit.key_rotation import ROTATIONS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 PEM = serialization.Encoding.PEM

@@ -1,0 +1,37 @@
+"""Preconditions of KV writes: check-and-set (`options.cas`) and `exists`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from holdfast.engines.kv.secret import Secret
+from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
+
+
+def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: FBT001  (as it was sent)
+    """Raise AlreadyExists or NotFound if the secret's existence does not match `wanted`. None skips the check."""
+    if wanted is False and secret is not None:
+        raise AlreadyExists("a secret already exists at this path: update it, or use another path")
+    if wanted and secret is None:
+        raise NotFound("no secret is stored at this path")
+
+
+def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: bool) -> None:
+    """Check `options.cas` against the current version (0 if there is none), and check `options.exists`.
+
+    Raise Conflict, AlreadyExists or NotFound on a mismatch, and InvalidArgument if `cas` is required but missing.
+
+    required: whether the mount requires `cas`.
+    """
+    options = data["options"] or {}
+    check_exists(options.get("exists"), secret)
+    cas = options.get("cas")
+    if cas is None:
+        if required or (secret is not None and secret.cas_required):
+            raise InvalidArgument(
+                "this secret or its mount requires check-and-set: send options.cas with the current version",
+                field="options.cas",
+            )
+    elif cas != (0 if secret is None else secret.current):
+        raise Conflict("options.cas is not the current version: read the secret again and retry")
