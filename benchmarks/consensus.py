@@ -94,7 +94,9 @@ class Results:
 )
 @click.option("-value-bytes", "--value-bytes", default=256, show_default=True, help="Size of a written value.")
 @click.option("-kills", "--kills", default=10, show_default=True, help="How many times the leader is killed.")
-@click.option("-foreground", "--foreground", default=8, show_default=True, help="Writers while a snapshot is sent.")
+@click.option(
+    "-foreground", "--foreground", default=8, show_default=True, help="The number of writers while a snapshot is sent."
+)
 @click.option("-state-mib", "--state-mib", default=64, show_default=True, help="Size of the snapshot's state.")
 @click.option("-snapshots", "--snapshots", default=3, show_default=True, help="How many snapshots are sent.")
 @click.option(
@@ -157,7 +159,7 @@ def steady(group: Group, plan: Plan) -> list[Figures]:
     """Measure sequential and concurrent writes, and reads on the leader and on a follower."""
     leader = group.settled()
     leader.ask("write", concurrency=10, operations=1000, value_bytes=plan.value_bytes)  # warm-up
-    many = f"{plan.concurrency} at once"
+    many = f"{plan.concurrency} concurrent"
     runs = [
         _run("write, one at a time", leader, "write", plan, concurrency=1, operations=plan.operations),
         _run(f"write, {many}", leader, "write", plan, concurrency=plan.concurrency, seconds=plan.seconds),
@@ -239,7 +241,7 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
         took.append(_while_sent(leader, away, foreground, during))
         group.settled()
     without.add(leader.ask("write", seconds=plan.seconds, **foreground))
-    name = f"write, {plan.foreground} at once"
+    name = f"write, {plan.foreground} concurrent"
     return [without.figures(f"{name}, no snapshot"), during.figures(f"{name}, snapshot sent")], took
 
 

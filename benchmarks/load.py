@@ -19,7 +19,7 @@ from holdfast.benchmarks.wire.contract import Call, Connection, ConnectionLost
 RESPONSE_TIMEOUT_S = 60.0
 """How long to wait for responses after the last request was sent."""
 
-NO_ANSWER = "no answer"
+NO_ANSWER = "no response"
 _RETRY_TIMEOUT_NS = 60 * 10**9
 """How long a request with `Call.patient` is retried."""
 

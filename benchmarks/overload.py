@@ -67,7 +67,7 @@ def overload(clients: int, seconds: float, timeout: float) -> None:
         for callers in (clients, clients * 4):
             run_rows, samples = _run(config, f"{callers} callers", callers, seconds, cluster.nodes[0].metrics_address)
             rows += run_rows
-            in_flight.append(f"{callers} callers: requests under way in the node, {len(samples)} samples: {samples}")
+            in_flight.append(f"{callers} callers: requests in flight on the node, {len(samples)} samples: {samples}")
     print(table(rows) + "\n\n" + "\n".join(in_flight))
 
 

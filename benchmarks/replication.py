@@ -136,7 +136,7 @@ def _caught_up(primary: Site, secondary: Site) -> bool:
     type=click.IntRange(1000),
     help="The number of secrets to load first.",
 )
-@click.option("--nodes", default=3, show_default=True, help="Nodes of each cluster.")
+@click.option("--nodes", default=3, show_default=True, help="The number of nodes in each cluster.")
 @click.option("--failovers", default=5, show_default=True, help="The number of failovers, in alternating directions.")
 @click.option(
     "--at-once", default=32, show_default=True, help="The number of concurrent writes while secrets are loaded."
@@ -181,8 +181,8 @@ def _measure(
     part = max(1000, secrets // 10)
     _measure_writes(server, range(secrets - part), concurrency)
     alone_rate, alone_cpu = _measure_writes(server, range(secrets - part, secrets), concurrency)
-    yield "writes a second without a secondary", alone_rate
-    yield "CPU µs for each write without, all nodes of the primary", alone_cpu
+    yield "writes per second without a secondary", alone_rate
+    yield "CPU µs per write without a secondary, all nodes of the primary", alone_cpu
 
     with Client(server.admin) as client:
         client.logical.write(f"{DR}/primary/enable", {})
@@ -201,17 +201,20 @@ def _measure(
     with second.cluster.client(token=keys.root_token) as client:
         change(client, "secondary/enable", {"token": token})
     _until(lambda: second.read().get("whole"), "the initial sync")
-    yield f"seconds to copy {secrets:,} secrets while writes go on", time.perf_counter() - began
+    yield f"seconds to copy {secrets:,} secrets during writes", time.perf_counter() - began
     writer.end()
 
     _until(lambda: _caught_up(first, second), "the secondary to catch up")
     rate, cpu = _measure_writes(server, range(secrets, secrets + part), concurrency)
     behind = max(0, first.read().get("last_index", 0) - second.read().get("last_index", 0))
-    yield "writes a second with a secondary", rate
-    yield "CPU µs for each write with one, all nodes of the primary", cpu
+    yield "writes per second with a secondary", rate
+    yield "CPU µs per write with a secondary, all nodes of the primary", cpu
     yield "CPU cost of the secondary for its primary, %", (cpu / alone_cpu - 1) * 100
-    yield "entries behind at the end of these writes", behind
-    yield "seconds until nothing is behind", _until(lambda: _caught_up(first, second), "the secondary to catch up")
+    yield "replication lag in entries after these writes", behind
+    yield (
+        "seconds until the secondary has caught up",
+        _until(lambda: _caught_up(first, second), "the secondary to catch up"),
+    )
 
     lost, recovery_s = [], []
     here, there = first, second
@@ -238,5 +241,5 @@ def _measure(
             "the former primary to become a secondary",
         )
         here, there = there, here
-    yield f"acknowledged writes lost in a failover, the most of {failovers}", max(lost)
-    yield "seconds from the end of the primary to the first write at the secondary, the most", max(recovery_s)
+    yield f"acknowledged writes lost in a failover, maximum of {failovers} failovers", max(lost)
+    yield "seconds from the primary's failure to the first write on the secondary, maximum", max(recovery_s)

@@ -11,7 +11,7 @@ _COLUMNS = (
     "workload",
     "server",
     "CPU µs",
-    "without rest",
+    "excluding idle",
     "thread µs",
     "p50 ms",
     "p95 ms",
@@ -31,12 +31,21 @@ def markdown(found: Comparison) -> str:
         [
             f"Machine: {found.machine.text()}.",
             f"Measured {found.began} at commit {_short(found.commit)}.",
-            f"{load} on {plan.connections} connections, {plan.rounds} rounds of {plan.seconds:g} s, servers by turns.",
+            (
+                f"{load} on {plan.connections} connections, {plan.rounds} rounds of {plan.seconds:g} s,"
+                " alternating between servers."
+            ),
             "",
-            "*CPU µs*: for each operation, of all nodes and their threads. *without rest*: less what they use when",
-            "nobody asks anything, which weighs more the fewer operations a busy machine leaves room for. *thread µs*:",
-            "of the busiest thread. For Holdfast that is the event loop of the node that is asked: a million divided",
-            "by it is the most operations that it can do in a second. *client µs*: CPU time of the load generator.",
+            (
+                "*CPU µs*: CPU time per operation, for all nodes and threads. *excluding idle*: minus the CPU"
+                " time that they use"
+            ),
+            ("without load, which matters more when a busy machine completes fewer operations. *thread µs*: CPU time"),
+            (
+                "of the busiest thread. For Holdfast that is the event loop of the node that receives the"
+                " requests: a million divided"
+            ),
+            "by this figure is its maximum rate per second. *client µs*: CPU time of the load generator.",
             "",
             f"| {' | '.join(_COLUMNS)} |",
             "|---" * len(_COLUMNS) + "|",
@@ -70,9 +79,7 @@ def _ratios(found: Comparison) -> list[str]:
                 f"| {series.workload}: {series.server} / {other.server} | {_spread(ratios)} | {_spread(without_rest)} |"
             )
     return (
-        ["", "| CPU time for each operation | ratio (from, to) | without rest |", "|---|---|---|", *rows]
-        if rows
-        else []
+        ["", "| CPU time per operation | ratio (min, max) | excluding idle |", "|---|---|---|", *rows] if rows else []
     )
 
 
@@ -82,7 +89,7 @@ def _spread(ratios: Sequence[float]) -> str:
 
 def _at_rest(found: Comparison) -> list[str]:
     lines = [f"{server.name} {server.at_rest * 1000:.0f} ms" for server in found.servers if server.at_rest is not None]
-    return ["", f"CPU time in a second at rest, all nodes: {', '.join(lines)}."] if lines else []
+    return ["", f"Idle CPU time per second, all nodes: {', '.join(lines)}."] if lines else []
 
 
 def _failures(found: Comparison) -> list[str]:

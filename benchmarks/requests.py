@@ -42,7 +42,7 @@ async def while_saving(config: ClientConfig, seconds: float, state_mib: int) -> 
         for _ in range(TURNS):
             await without.run(client, asyncio.create_task(asyncio.sleep(seconds)))
             await during.run(client, asyncio.create_task(asyncio.to_thread(_save, config)))
-    name = f"put, {WRITERS} at once"
+    name = f"put, {WRITERS} concurrent"
     return [without.figures(f"{name}, no snapshot"), during.figures(f"{name}, snapshot saved")]
 
 
@@ -91,14 +91,17 @@ VALUE = {"username": "admin", "password": "p" * 200}
 
 
 @click.command("requests")
-@click.option("--nodes", default=3, show_default=True, help="How many nodes.")
+@click.option("--nodes", default=3, show_default=True, help="The number of nodes.")
 @click.option("--operations", default=1000, show_default=True, help="The number of operations in each sequential run.")
 @click.option("--seconds", default=5.0, show_default=True, help="The duration of each concurrent run, in seconds.")
 @click.option(
     "--clients", default=50, show_default=True, help="The number of in-flight requests in the concurrent runs."
 )
 @click.option(
-    "--state-mib", default=32, show_default=True, help="Size of the state that is saved while writes go on; 0 for none."
+    "--state-mib",
+    default=32,
+    show_default=True,
+    help="The size of the state that is saved as a snapshot during writes; 0 for no snapshot.",
 )
 @click.option("--format", "output", type=click.Choice(["table", "json"]), default="table", show_default=True)
 def requests(nodes: int, operations: int, seconds: float, clients: int, state_mib: int, output: str) -> None:
@@ -159,8 +162,8 @@ async def run(cluster: LocalCluster, token: str, operations: int, seconds: float
             rows.append(await one_at_a_time(f"put, one at a time, {role}", put(client), operations))
             rows.append(await one_at_a_time(f"get, one at a time, {role}", get(client), operations))
         for role, client in (("leader", on_leader), ("follower", on_follower)):
-            rows.append(await run_concurrently(f"put, {clients} at once, {role}", put(client), clients, seconds))
-            rows.append(await run_concurrently(f"get, {clients} at once, {role}", get(client), clients, seconds))
+            rows.append(await run_concurrently(f"put, {clients} concurrent, {role}", put(client), clients, seconds))
+            rows.append(await run_concurrently(f"get, {clients} concurrent, {role}", get(client), clients, seconds))
     return rows
 
 

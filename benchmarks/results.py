@@ -21,7 +21,10 @@ from holdfast.benchmarks.record import Comparison, Record
     help="The file with the performance targets.",
 )
 @click.option(
-    "--write", "page_file", type=click.Path(path_type=Path), help="Write the page here instead of showing it."
+    "--write",
+    "page_file",
+    type=click.Path(path_type=Path),
+    help="Write the page to this file instead of standard output.",
 )
 def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -> None:
     """Generate a page from the output of `run --json` and `scale --json`, comparing each result with its target.
@@ -74,8 +77,9 @@ def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Ve
     ]
     if found.comparison is not None and found.comparison.machine.shared:
         busy = (
-            f"**The machine was busy with other work** (a load of {found.comparison.machine.load_before:.0f} before "
-            "the run): latencies, throughput and also CPU times are worse than on one that is not. The ratios say most."
+            "**The machine was busy with other work** (load average"
+            f" {found.comparison.machine.load_before:.0f} before the run): latencies, throughput and CPU times"
+            " are worse than on an idle machine. The ratios are the most reliable figures."
         )
         lines += ["", busy]
     if alone is not None and alone is not found.comparison:

@@ -31,10 +31,10 @@ from holdfast.benchmarks.workloads.contract import Plan, Workload
 from holdfast.client import ClientConfig, LocalError
 
 FORMS = (
-    "May be repeated; the first is compared with the others. holdfast: nodes are started. holdfast@COMMIT: the same "
-    "of an older commit. vault: nodes are started from the `vault` command in PATH. holdfast=HOST:PORT: a cluster "
-    "that runs. vault-http=https://HOST:PORT: a server with Vault's API; vault-http1 speaks HTTP/1.1. '#PID,PID' "
-    "behind an address names the processes whose CPU time counts."
+    "A server to measure. May be repeated; the first is compared with the others. holdfast: start new nodes."
+    " holdfast@COMMIT: start nodes of an older commit. vault: start nodes with the `vault` command in PATH."
+    " holdfast=HOST:PORT: use a running cluster. vault-http=https://HOST:PORT: use a server with Vault's API;"
+    " vault-http1 uses HTTP/1.1. Append '#PID,PID' to an address to measure the CPU time of those processes."
 )
 
 _SPEC = re.compile(
@@ -66,7 +66,7 @@ def parse(text: str) -> Spec:
     if spec.kind.startswith("vault-") and (spec.commit or not spec.address):
         raise ServerError(f"{spec.kind} uses a running server: give its address")
     if (spec.commit and spec.address) or (spec.pids and not spec.address):
-        raise ServerError(f"{text} says both to start a server and to use one that runs")
+        raise ServerError(f"{text} specifies both a server to start and the address of a running server")
     return spec
 
 
@@ -97,7 +97,7 @@ def start(text: str, folder: Path, nodes: int, environment: Mapping[str, str] = 
 @click.command()
 @click.argument("names", metavar="[WORKLOAD]...", nargs=-1, type=click.Choice([*WORKLOADS, "all"]))
 @click.option("--server", "specs", multiple=True, default=["holdfast"], show_default=True, metavar="SERVER", help=FORMS)
-@click.option("--nodes", default=3, show_default=True, help="Nodes of each cluster that is started.")
+@click.option("--nodes", default=3, show_default=True, help="The number of nodes in each cluster that is started.")
 @click.option("--rounds", default=5, show_default=True, help="The number of rounds per server.")
 @click.option("--seconds", default=2.0, show_default=True, help="Length of a round.")
 @click.option(

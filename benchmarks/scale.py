@@ -34,8 +34,8 @@ def markdown(found: Scale) -> str:
     head = [f"{step.secrets:,} secrets" for step in found.steps] + ["ratio"] * compared
     lines = [
         f"Machine: {found.machine.text()}.",
-        f"Measured {found.began}, {found.nodes} nodes. *first get*: of a secret that nobody asked for before.",
-        "*get*, *put*: of a thousand secrets again and again. *list*: a folder of ten thousand names, all its pages.",
+        f"Measured {found.began}, {found.nodes} nodes. *first get*: a read of a secret that is not cached yet.",
+        ("*get*, *put*: repeated reads and writes of 1,000 secrets. *list*: all pages of a folder of 10,000 names."),
         "",
         f"| | {' | '.join(head)} |",
         "|---" * (1 + len(head)) + "|",
@@ -53,7 +53,7 @@ def markdown(found: Scale) -> str:
 def _figures(step: Step) -> dict[str, float]:
     return {
         "written per second while loading": step.secrets / step.load_s,
-        "CPU µs for each write while loading, all nodes": step.load_cpu_s / step.secrets * 1e6,
+        "CPU µs per write while loading, all nodes": step.load_cpu_s / step.secrets * 1e6,
         "memory of all nodes, MiB": step.resident_mib,
         "disk of all nodes, MiB": step.disk_mib,
         "restart of all nodes until they serve, s": step.restart_s,
@@ -79,7 +79,7 @@ _IDLE_S, _IDLE_CPU, _REST_S_MAX = 3, 0.15, 600
 @click.option(
     "--secrets", default=FIRST, show_default=True, type=click.IntRange(FIRST), help="The final number of secrets."
 )
-@click.option("--nodes", default=3, show_default=True, help="Nodes of the cluster.")
+@click.option("--nodes", default=3, show_default=True, help="The number of nodes in the cluster.")
 @click.option("--seconds", default=3.0, show_default=True, help="Length of each of three rounds of get, put and list.")
 @click.option(
     "--in-flight",
@@ -143,7 +143,7 @@ def _measure_clusters(
     loading: the number of concurrent writes, and the number of secrets per write.
     """
     loads = [_load(cluster, secrets, loading, say) for secrets, cluster in clusters.items()]
-    say("waiting until the nodes have put the secrets in order")
+    say("waiting for the nodes to finish compaction")
     _wait_until_idle(clusters.values())
     servers = list(clusters.values())
     series = [result for workload in _workloads(clusters) for result in compare(servers, workload, plan, say)]

@@ -51,7 +51,13 @@ class Stall:
 
 @click.command("stalls")
 @click.option("--nodes", default=3, show_default=True, type=click.IntRange(1), help="Size of the cluster.")
-@click.option("--rounds", default=3, show_default=True, type=click.IntRange(1), help="The best round is reported.")
+@click.option(
+    "--rounds",
+    default=3,
+    show_default=True,
+    type=click.IntRange(1),
+    help="The number of rounds. The best round is reported.",
+)
 @click.option("--only", default="", help="Send only the requests whose name contains this text.")
 @click.option("--format", "format_", type=click.Choice(["table", "json"]), default="table", help="Output format.")
 def stalls(nodes: int, rounds: int, only: str, format_: str) -> None:

@@ -30,7 +30,7 @@ class Lane:
 
     since: the revision that it resumes from.
     from_s: the time from which it reports every change. A value requested later is current until a change is reported.
-    stands: whether it is established.
+    is_valid: whether the watch is established.
     """
 
     mount: str

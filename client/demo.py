@@ -246,7 +246,7 @@ Ctrl-C stops the cluster.
             return NodeState(node.node_id, node.api_address, pid, "starting", "no response yet")
         if not status.initialized:
             return NodeState(node.node_id, node.api_address, pid, status.role, "not initialised")
-        seal = f"SEALED ({status.progress} of {status.threshold} shares given)" if status.sealed else "unsealed"
+        seal = f"SEALED ({status.progress} of {status.threshold} shares submitted)" if status.sealed else "unsealed"
         return NodeState(node.node_id, node.api_address, pid, status.role, seal)
 
 

@@ -32,8 +32,8 @@ class Effect(enum.Enum):
     allowed.
     """
     SPENDING = "spending"
-    """Like GIVING, but consumes a single-use credential, such as an OIDC authorization code. No other node is tried
-    while the first may still respond.
+    """The call consumes a single-use credential, such as an OIDC authorization code. It is retried like GIVING, but no
+    other node is tried while the first may still respond.
     """
     WRITE = "write"
     """Idempotent, because every attempt carries the same request ID."""

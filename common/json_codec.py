@@ -443,7 +443,7 @@ def estimate_values(data: bytes) -> int:
 
 
 def has_many_values(data: bytes) -> bool:
-    """As `is_expensive`, but the contents of strings do not count."""
+    """Return whether a JSON document is expensive to parse, ignoring the contents of its strings."""
     if len(data) <= MANY_VALUES:
         return False
     unescaped = _drop_escapes(data)

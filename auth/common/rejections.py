@@ -25,7 +25,11 @@ class LoginRejected(Exception):
 
 
 def login_handler(told: str, authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
-    """Create a login handler. recognise: authenticates the client or raises Refused. told: the generic error."""
+    """Create a login handler.
+
+    told: the generic error message for the client.
+    authenticate: authenticates the client or raises LoginRejected.
+    """
 
     async def handle(ctx: HandlerContext, view: StorageView) -> Response:
         try:

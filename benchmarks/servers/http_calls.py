@@ -28,7 +28,7 @@ class HttpCalls:
         return Call(_DATA + sample_secrets.path(number).encode(), self._headers, body, _written)
 
     def get_many(self, numbers: Sequence[int]) -> Call:
-        raise UnsupportedFeature(f"request for {len(numbers)} secrets at once")
+        raise UnsupportedFeature(f"request that reads {len(numbers)} secrets")
 
     def put_many(self, numbers: Sequence[int]) -> Call:
         raise UnsupportedFeature(f"request that writes {len(numbers)} secrets")

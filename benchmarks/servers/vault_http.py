@@ -59,7 +59,7 @@ class VaultHttp:
         raise UnsupportedFeature(f"other node to open {count} connections to: its standby nodes pass requests on")
 
     def sdk(self) -> ClientConfig:
-        raise UnsupportedFeature("Python SDK of ours")
+        raise UnsupportedFeature("Holdfast Python SDK")
 
     def close(self) -> None:
         """Leave the server running."""

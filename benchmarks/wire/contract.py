@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 Headers = tuple[tuple[bytes, bytes], ...]
 
-WRONG = "a wrong or empty answer"
+WRONG = "a wrong or empty response"
 
 
 class ConnectionLost(Exception):

@@ -33,7 +33,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
 
 
 HERD = Workload(
-    "herd", f"{SERVICES} services start at once: each connects, logs in and reads {SECRETS_EACH} secrets", _ready
+    "herd", f"{SERVICES} services start concurrently: each connects, logs in and reads {SECRETS_EACH} secrets", _ready
 )
 
 

@@ -94,7 +94,7 @@ SDK = (
     Workload("sdk-get", "the workload get through the Python SDK (AsyncClient)", _reads),
     Workload(
         "sdk-cached-get",
-        f"read one of {_CACHED} secrets that the SDK keeps (CachedKv), one thread",
+        f"read one of {_CACHED} secrets from the SDK's cache (CachedKv), one thread",
         _cached_reads,
         local=True,
     ),

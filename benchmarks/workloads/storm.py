@@ -51,5 +51,9 @@ def _reads(*, in_storm: bool) -> Callable[[Server, Plan, Random], AbstractContex
 
 STORM = (
     Workload("calm", f"read one of {SECRETS:,} secrets {READS_PER_S:.0f} times a second", _reads(in_storm=False)),
-    Workload("login-storm", f"the same while {LOGINS} people log in with a password at once", _reads(in_storm=True)),
+    Workload(
+        "login-storm",
+        f"read secrets at the same rate during {LOGINS} concurrent password logins",
+        _reads(in_storm=True),
+    ),
 )

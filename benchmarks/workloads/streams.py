@@ -93,8 +93,8 @@ def _batches(calls: Calls, chance: Random) -> Sequence[Call]:
 
 STREAMS = (
     stream("get", f"read one of {SECRETS:,} secrets", _gets),
-    stream("get-crowd", "the same by four times as many callers", _gets, crowd=True),
-    stream("get-everywhere", "the same from all nodes, each of which answers by itself", _gets, everywhere=True),
+    stream("get-crowd", "read secrets with four times as many callers", _gets, crowd=True),
+    stream("get-everywhere", "read secrets from all nodes, each of which serves them locally", _gets, everywhere=True),
     stream("put", f"write a new version of one of {SECRETS:,} secrets", _puts),
     stream("read-heavy", "95 reads to 5 writes", _mixed(0.95)),
     stream("write-heavy", "5 reads to 95 writes", _mixed(0.05)),
@@ -112,10 +112,10 @@ STREAMS = (
         secrets=IN_A_FOLDER,
         concurrency_max=8,
     ),
-    stream("login", "machines log in with a role id and a secret id", lambda calls, _chance: [calls.login_machine()]),
+    stream("login", "machines log in with a role ID and a secret ID", lambda calls, _chance: [calls.login_machine()]),
     stream(
         "login-password",
-        "people log in with a password, which is slow to work out on purpose",
+        "users log in with a password, which is deliberately slow to hash",
         lambda calls, _chance: [calls.login_person()],
         concurrency_max=4,
     ),

@@ -96,7 +96,7 @@ class Step:
     command: str
 
 
-NOTICED = Step("somebody looks", lambda seen: bool(seen.typed), "holdfast status")
+NOTICED = Step("the operator investigates", lambda seen: bool(seen.typed), "holdfast status")
 SERVED = Step("applications are served again", lambda seen: seen.served, "holdfast status")
 
 

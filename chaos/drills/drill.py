@@ -204,7 +204,7 @@ class Drill:
         while process.poll() is None and time.monotonic() - record.alert_s < DRILL_S_MAX:
             progressed = self._observe(record, watch)
             if interactive and record.waiting is None and not announced:
-                self._say("Everything is done. `exit` ends the drill and shows the report.")
+                self._say("All steps are complete. Type `exit` to end the drill and show the report.")
                 announced = True
             if interactive and progressed:
                 process.send_signal(signal.SIGWINCH)  # makes the shell redraw its prompt below the message

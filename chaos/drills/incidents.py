@@ -149,7 +149,7 @@ INCIDENTS = {
             steps=(
                 NOTICED,
                 Step(
-                    "what refuses is found",
+                    "the rejecting rule is identified",
                     lambda seen: seen.done("network-rule report") or seen.done("network-rule list"),
                     "holdfast network-rule report",
                 ),

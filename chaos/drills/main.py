@@ -37,8 +37,8 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
     """List the incidents, or run a drill. Exit codes: 0 all steps done, 1 could not run, 2 steps not done."""
     if foreign := sorted(name for name in os.environ if name.startswith(FOREIGN)):
         raise click.ClickException(
-            f"{', '.join(foreign)} may lead to another cluster, which a drill must not know. "
-            "Use `holdfast operator drill`."
+            f"{', '.join(foreign)} may point to a real cluster, which a drill must not reach. Use `holdfast"
+            " operator drill`."
         )
     if incident is None:
         _list(form)
@@ -61,7 +61,7 @@ def main(incident: str | None, rehearse: bool, form: str, **shape: Any) -> None:
     except (FaultError, HostError, ClusterError, LocalClusterError, errors.HoldfastError) as problem:
         raise click.ClickException(f"the drill could not run: {problem}") from problem
     except KeyboardInterrupt:
-        _print_line("The drill was ended, and its cluster is gone.", sys.stderr)
+        _print_line("The drill was interrupted, and its cluster was removed.", sys.stderr)
         sys.exit(INTERRUPTED)
     _print_result(facts, f"\n{text}", form)
     sys.exit(DONE if facts["done"] else NOT_DONE)
@@ -78,7 +78,7 @@ def _list(form: str) -> None:
         for incident in INCIDENTS.values()
     ]
     rows = [(incident.name, f"{incident.minutes} min", incident.summary) for incident in INCIDENTS.values()]
-    text = table(("Incident", "Plan for", "What happens"), rows)
+    text = table(("Incident", "Duration", "What happens"), rows)
     _print_result(
         {"incidents": facts}, f"{text}\n\nStart a drill: holdfast operator drill {next(iter(INCIDENTS))}", form
     )

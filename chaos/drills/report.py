@@ -47,7 +47,7 @@ def runbook(incident: Incident) -> str:
 def hint(record: Record) -> str:
     """Return the hint for the next runbook step."""
     if (step := record.waiting) is None:
-        return "Everything is done. `exit` ends the drill.\n"
+        return "All steps are complete. Type `exit` to end the drill.\n"
     return f"Until {step.name}:\n\n  {step.command}\n\nWhy: {runbook(record.incident)}\n"
 
 

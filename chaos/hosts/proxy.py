@@ -98,7 +98,7 @@ class ProxyHost:
         if state != LinkState() and (
             closed := [node_id for node_id, pid in self._pids.items() if _is_uninspectable(pid)]
         ):
-            raise HostError(f"nobody but root sees which connections are those of {', '.join(closed)}")
+            raise HostError(f"only root can identify the connections of {', '.join(closed)}")
         self._state = state
         self._send_line({})
 

@@ -82,7 +82,7 @@ def reads_report(who: str) -> Fault:
         networks = ", ".join(f"{network} ({count} requests)" for network, count in sorted(rejected.items()))
         return {"said": f"the rule would reject {networks}"}
 
-    return operator_step(who, "reads what the staged rule would refuse", read, needs=["netns"])
+    return operator_step(who, "reads which requests the staged rule would reject", read, needs=["netns"])
 
 
 def promotes(who: str) -> Fault:
@@ -92,7 +92,7 @@ def promotes(who: str) -> Fault:
         holdfast(world, "network-rule", "promote", RULE, "-force")
         return {"said": "enforced, with -force"}
 
-    return operator_step(who, "promotes the rule all the same", promote, needs=["netns"])
+    return operator_step(who, "promotes the rule anyway", promote, needs=["netns"])
 
 
 def removes(who: str, does: str) -> Fault:
@@ -118,7 +118,7 @@ def break_glass() -> Fault:
             opened = client.logical.write("sys/network-rules/break-glass", {"reason": REASON, "duration": "10m"}).data
         return {"said": f"open until {(opened or {}).get('until')}"}
 
-    return operator_step("share holders 1, 2 and 3", "make a root token and break the glass", open_access)
+    return operator_step("share holders 1, 2 and 3", "generate a root token and open break-glass access", open_access)
 
 
 def fixes_rule(who: str) -> Fault:
@@ -136,7 +136,7 @@ def fixes_rule(who: str) -> Fault:
             client.logical.delete("sys/network-rules/break-glass")
         return {"said": "the applications' network is allowed too; access is closed"}
 
-    return operator_step(who, "mends the rule and closes access", repair)
+    return operator_step(who, "fixes the rule and ends break-glass access", repair)
 
 
 def alarm(text: str, *, after: Finder) -> Finder:

@@ -47,7 +47,7 @@ def submits_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool =
         return {"inputs": len(nodes), "said": "; ".join(results)}
 
     to = nodes[0] if len(nodes) == 1 else f"{nodes[0]} to {nodes[-1]}"
-    does = f"{'mistypes a share' if wrong else 'gives a share'} to {to}{' for all nodes' if cluster else ''}"
+    does = f"{'mistypes a share' if wrong else 'submits a share'} to {to}{' for all nodes' if cluster else ''}"
     return operator_step(f"share holder {holder}", does, give)
 
 
@@ -57,7 +57,7 @@ def _submit_share(sys: Any, share: str, *, wrong: bool, cluster: bool) -> str:
     except errors.HoldfastError as error:
         if not wrong:
             raise FaultError(f"a valid share was rejected: {type(error).__name__}: {error}") from error
-        return "refused as mistyped" if isinstance(error, errors.ShareRejected) else type(error).__name__
+        return "rejected as mistyped" if isinstance(error, errors.ShareRejected) else type(error).__name__
     if wrong:
         raise FaultError("a mistyped share was accepted")
     return "unsealed" if not status.sealed else f"{status.progress} of {status.threshold}"
@@ -70,9 +70,9 @@ def resets_unseal(who: str, *nodes: str) -> Fault:
         for node_id in nodes:
             with world.cluster.client(node_id) as client:
                 client.sys.unseal(reset=True)
-        return {"inputs": 0, "said": "0 shares given"}
+        return {"inputs": 0, "said": "0 shares submitted"}
 
-    return operator_step(who, f"begins anew at {nodes[0]}", reset)
+    return operator_step(who, f"resets the unseal attempt on {nodes[0]}", reset)
 
 
 def checks_seal_status(who: str) -> Fault:
@@ -86,7 +86,7 @@ def checks_seal_status(who: str) -> Fault:
                     sealed.append(node_id)
         return {"said": f"sealed: {', '.join(sealed) or 'no node'}"}
 
-    return operator_step(who, "looks which nodes are sealed", look)
+    return operator_step(who, "checks which nodes are sealed", look)
 
 
 def steps(entries: Sequence[Entry]) -> list[Entry]:

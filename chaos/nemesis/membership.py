@@ -112,7 +112,7 @@ def restore_image(world: World, target: Target) -> Injection:
     for node_id in targets:
         image = _image(world, node_id)
         if not image.is_dir():
-            raise FaultError(f"there is no image of {node_id}: take_image comes first")
+            raise FaultError(f"no disk image of {node_id} exists: call take_image first")
         world.cluster.kill(node_id)
         world.cluster.wipe(node_id)
         shutil.copytree(image, world.cluster.nodes[node_id].data_dir, dirs_exist_ok=True)

@@ -28,14 +28,14 @@ UPDATE = writes_rule(
     "network team", f"applies the update: rule {RULE} for batch jobs", "secret/data/batch", enforced=True
 )
 FIRST_REMOVED = removes("network team", "moves the rule")
-REACHES = writes_rule("network team", "has the update reach everything", "", enforced=True)
+REACHES = writes_rule("network team", "applies the update to all paths", "", enforced=True)
 NAMES = lying_names_to_clients("nowhere")
 CERTIFICATE = expiring_certificate(["node-2"], in_s=15 * MINUTE_S / TIME_SCALE)
 NOTICED = operator_step(
     "customers", "report that services degrade", lambda _world: {"said": "no alarm was raised earlier"}
 )
-EMERGENCY = removes("on-call engineer", "opens access for everybody")
-FIXED = writes_rule("network team", "stages the rule anew", "", enforced=False)
+EMERGENCY = removes("on-call engineer", "opens access to all networks")
+FIXED = writes_rule("network team", "stages the rule again", "", enforced=False)
 
 CUT_OFF = first_refused(REACHES.name, "the first request of an application fails ({error})", REQUESTS)
 NAMES_BACK = healed(NAMES.name, "names resolve again")

@@ -31,7 +31,7 @@ FOR_EVERYBODY: Mapping[str, Any] = {"path": "", "rate": RATE, "group_by": "none"
 """One account-wide limit, as in the original system: running services share it with starting services."""
 
 FOR_THE_ROLLOUT: Mapping[str, Any] = {"path": "secret/data/rollout", "rate": RATE, "group_by": "none"}
-"""The same limit, applied only to the secrets that starting services read."""
+"""The account-wide rate, applied only to the secrets that starting services read."""
 
 BEGINS, ROLLBACK, AGAIN = "the deployment starts", "the rollback", "the deployment starts again"
 
@@ -63,7 +63,9 @@ def incident(*, caching: Finder, again: Finder) -> Incident:
         (
             TimelineEntry("14:00", "large deployment starts across 500 services", step(BEGINS)),
             TimelineEntry(
-                "14:05", "secret retrieval rate increases to 10K/minute", remark("all services request secrets at once")
+                "14:05",
+                "secret retrieval rate increases to 10K/minute",
+                remark("all services request secrets concurrently"),
             ),
             TimelineEntry("14:10", "requests are throttled", remark("from the first second on: see the measures")),
             TimelineEntry("14:15", "applications fail to start", first_start_refused),

@@ -30,7 +30,7 @@ SCENARIOS = [
     ),
     Scenario(
         name="kill-majority",
-        summary="A majority of the nodes is killed at once, twice, while the log is trimmed.",
+        summary="A majority of the nodes is killed simultaneously, twice, while the log is trimmed.",
         nodes=5,
         workload=[Registers(clients=8)],
         timeline=[at(4, kill("majority"), until=8), at(14, kill("majority"), until=18)],
@@ -39,7 +39,8 @@ SCENARIOS = [
     ),
     Scenario(
         name="kill-all-while-trimming",
-        summary="All nodes are killed at once, three times, while each of them trims its log every hundred entries.",
+        summary="All nodes are killed simultaneously, three times, while each of them trims its log every hundred"
+        " entries.",
         workload=[Registers(clients=8, reads=0.2)],
         timeline=[at(4, kill("all"), until=5), at(13, kill("all"), until=14), at(22, kill("all"), until=23)],
         duration_s=32,

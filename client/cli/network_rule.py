@@ -175,7 +175,7 @@ def report(app: App) -> int:
     default="1h",
     show_default=True,
     metavar="DURATION",
-    help="How long to suspend the rules; at most 24h.",
+    help="How long to suspend the network rules; at most 24h.",
 )
 @ignored_yes_option
 @pass_app

@@ -1,4 +1,4 @@
-"""What call sessions carry: msgpack arrays, decoded by msgspec into these structs and nothing else."""
+"""The messages of call sessions: msgpack arrays, which msgspec decodes only into these structs."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Cancel(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The handler's answer."""
+    """The handler's response to a call."""
 
     id: CallId
     payload: bytes
@@ -68,10 +68,10 @@ def encode_message(message: Call | Cancel | Reply | Failure) -> bytes:
 
 
 def decode_request(payload: bytes) -> Call | Cancel:
-    """What a caller sent. Raises ValueError when it is neither."""
+    """Decode a message from a caller. Raises ValueError if it is malformed."""
     return _requests.decode(payload)
 
 
 def decode_reply(payload: bytes) -> Reply | Failure:
-    """What a serving node sent. Raises ValueError when it is neither."""
+    """Decode a message from the serving node. Raises ValueError if it is malformed."""
     return _answers.decode(payload)

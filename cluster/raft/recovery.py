@@ -255,7 +255,7 @@ def _unavailable_restore(best: Survivor, survivors: Sequence[Survivor]) -> int:
 
 def _check_can_abandon(restore: int, best: Survivor, survivors: Sequence[Survivor]) -> None:
     if not restore:
-        raise FailedPrecondition("no restore is waiting for a missing snapshot file, so there is none to give up")
+        raise FailedPrecondition("no restore is waiting for a missing snapshot file, so there is no restore to abandon")
     beyond = [survivor.node_id for survivor in survivors if survivor.committed >= restore]
     if beyond:
         raise FailedPrecondition(

@@ -44,7 +44,7 @@ class Worker:
             error: BaseException | None = None
             try:
                 job()
-            except BaseException as raised:  # noqa: BLE001 - whoever gave the job gets it, whatever it is
+            except BaseException as raised:  # noqa: BLE001 - passed to the callback of the job
                 error = raised
             self._report(lambda on_done=on_done, error=error: on_done(error))  # type: ignore[misc]
         self._report(self._ended.set)

@@ -52,7 +52,7 @@ class Secondaries(ReplicationStateWriter):
         public_key: bytes = b"",
         mode: Mode = Mode.DR,
     ) -> bytes:
-        """Store a single-use invitation and return its secret. An existing filter for this ID stays in force."""
+        """Store a single-use invitation and return its secret. An existing filter for this ID stays in effect."""
         replication_state = self._primary(mode)
         now_ms = self._runtime.now_ms()
         valid = tuple(

@@ -111,7 +111,7 @@ class NewShares(msgspec.Struct, frozen=True, kw_only=True):
     fingerprints: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
-        return f"<NewShares {len(self.texts)}, set {self.set_id}, in force: {self.in_force}>"
+        return f"<NewShares {len(self.texts)}, set {self.set_id}, active: {self.in_force}>"
 
 
 class Rekey:

@@ -35,9 +35,9 @@ class ReadLines:
     def of(
         self, context: AuditContext, request: Request, response: Response | HoldfastError | None, decided: str
     ) -> Sequence[bytes]:
-        """Return the lines of one read without parameters.
+        """Return the audit lines of one read without parameters.
 
-        answer: None if the read was cancelled. decided: the time of the decision.
+        response: None if the read was cancelled. decided: the time of the decision.
         """
         hasher, namespace_path = context.hasher, context.namespace_path
         if hasher is None or context.broker is None or not context.broker.active:

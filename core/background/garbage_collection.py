@@ -74,7 +74,9 @@ class GarbageCollector:
         return self._after is not None
 
     async def step_own(self, txn: Transaction) -> bool:
-        """Like `step`, on a secondary: delete local data of namespaces and mounts that the primary has removed."""
+        """Run one collection step on a secondary: delete local data of namespaces and mounts that the primary has
+        removed.
+        """
         await self._revoke_leases_of_removed(txn)
         known = {namespace.uuid for namespace in (await stored_namespaces(txn)).by_path.values()}
         for uuid in await _names(txn, LOCAL_NAMESPACES):

@@ -28,7 +28,7 @@ async def with_identity(txn: Transaction, token: AuthenticatedToken) -> Authenti
 
 
 async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> EntityPolicies:
-    """Like `policies_of`, but cached for all tokens and logins of the entity."""
+    """Return an entity's policies from a cache that all its tokens and logins share."""
     prefix = identity_prefix(scope)
 
     async def load(part: Transaction) -> EntityPolicies:

@@ -78,7 +78,9 @@ def _update_path(pattern: str, handler: Any, help_: str, parameters: Mapping[str
 def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
     return {
         Operation.READ: OperationSpec(_read, "Read an entity."),
-        Operation.UPDATE: OperationSpec(_write, "Update an entity or, by name, create it.", parameters),
+        Operation.UPDATE: OperationSpec(
+            _write, "Update an entity. If it is addressed by name and does not exist, create it.", parameters
+        ),
         Operation.DELETE: OperationSpec(_delete, "Delete an entity. Its tokens are rejected afterwards."),
     }
 

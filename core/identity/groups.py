@@ -76,7 +76,9 @@ def group_paths() -> Sequence[PathSpec]:
 def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
     return {
         Operation.READ: OperationSpec(_read, "Read a group."),
-        Operation.UPDATE: OperationSpec(_write, "Update a group or, by name, create it.", parameters),
+        Operation.UPDATE: OperationSpec(
+            _write, "Update a group. If it is addressed by name and does not exist, create it.", parameters
+        ),
         Operation.DELETE: OperationSpec(_delete, "Delete a group. Its members lose its policies."),
     }
 

@@ -107,7 +107,7 @@ class Committer:
         return await self.up_to_date(call, again)
 
     async def up_to_date(self, call: Call, evaluate: Step[T]) -> T:
-        """Like `current`, but after a read barrier, so that all acknowledged writes are visible."""
+        """Evaluate a read after a read barrier, so that all acknowledged writes are visible."""
         await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self.current(call, evaluate)
 
@@ -175,8 +175,9 @@ class Committer:
                 return None
 
     async def commit_change(self, call: Call, change: Step[None]) -> None:
-        """Like `commit`, for an auxiliary change: there is no request id or response, and errors are not
-        re-evaluated."""
+        """Commit an auxiliary change. Unlike `commit`, there is no request id or response, and errors are not
+        re-evaluated.
+        """
         for attempt in range(self._limits.attempts_max):
             if attempt:
                 await self.pause(call, attempt)

@@ -152,7 +152,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     def with_version(
         self, number: int, version: Version, mount: MountSettings, labels: Iterable[str] = (CURRENT,)
     ) -> tuple[Secret, list[int]]:
-        """Like `with_new_version`, for a given version. `number` must be the next one, unless there are none."""
+        """Add a version as `with_new_version` does. `number` must be the next number, unless there are no versions."""
         retained = self.max_versions or mount.max_versions or MAX_VERSIONS_DEFAULT
         oldest = number - retained + 1 if number - self.oldest >= retained else self.oldest
         versions = {**self.versions, number: version}

@@ -170,7 +170,7 @@ class Certificate(Record, frozen=True, kw_only=True):
 
 
 async def find_cached(view: StorageView, path: str, kind: type[T]) -> T | None:
-    """Like `find`, but cached. Use it for small, frequently read records that contain no secret."""
+    """Load a record through the cache. Use this for small, frequently read records that contain no secret."""
     return await view.parsed(path, _PARSERS[kind])
 
 

@@ -34,7 +34,9 @@ WAIT_CPU_S_MAX = 2.0
 """How long a request may wait, in CPU time of the event loop: a host that is merely busy rejects nothing."""
 
 WAIT_S_MAX = 15.0
-"""How long it may wait by the clock, for example while the node is full of requests that wait for a leader."""
+"""The maximum wall-clock time that a request may wait, for example while the node is full of requests that wait for a
+leader.
+"""
 
 POLL_S = 0.01
 REST_S_MAX = 0.05

@@ -1,4 +1,4 @@
-"""What Vault's clients get where Holdfast differs from Vault. Pure."""
+"""Pure functions that build the responses for Vault's clients where Holdfast differs from Vault."""
 
 from __future__ import annotations
 

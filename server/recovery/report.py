@@ -75,7 +75,7 @@ def survivor_text(survivor: Survivor) -> str:
         ("Members", ", ".join(m.node_id + ("" if m.voter else " (learner)") for m in survivor.members) or "none"),
     ]
     if not survivor.log_complete:
-        rows.append(("Note", "a new disk that was not brought up to date; it gives no vote"))
+        rows.append(("Note", "a new disk that has not caught up; it does not vote"))
     return _columns(rows)
 
 
@@ -86,20 +86,22 @@ def plan_text(plan: Plan) -> str:
     headings = ("Node", "Role", "Log Ends At", "Term", "Committed", "Missing", "Dropped", "")
     rows = [headings, tuple("-" * len(heading) for heading in headings), *map(_row, plan.comparisons)]
     facts: list[tuple[str, object]] = [
-        ("Recover from", f"{best.node_id}: its log holds the most"),
-        ("Given up", ", ".join(member.node_id for member in plan.lost) or "nobody"),
+        ("Recover from", f"{best.node_id}: its log is the most complete"),
+        ("Abandoned", ", ".join(member.node_id for member in plan.lost) or "nobody"),
         ("Kept", f"everything up to index {plan.committed}: it is known to be committed"),
     ]
     if plan.undecided is not None:
         first, last = plan.undecided
-        facts.append(("Kept too", f"index {first} to {last}: nobody here knows whether these were acknowledged"))
+        facts.append(
+            ("Also kept", f"index {first} to {last}: the survivors cannot tell whether these entries were acknowledged")
+        )
     if any(comparison.dropped for comparison in plan.comparisons):
         facts.append(("Dropped", "entries that only other survivors have: those were never acknowledged"))
     for sha256, holders in plan.lacking:
         facts.append(
             (
                 "Needed first",
-                f"the snapshot file of a restore that {best.node_id} has not carried out, SHA-256 {sha256}; "
+                f"the snapshot file of a restore that {best.node_id} has not applied, SHA-256 {sha256}; "
                 + (f"{', '.join(holders)} has it" if holders else "no survivor has it"),
             )
         )
@@ -107,14 +109,14 @@ def plan_text(plan: Plan) -> str:
         facts.append(("Lost", _restore_given_up(plan)))
     facts.append(("Possibly lost", _possibly_lost(plan)))
     return (
-        f"Cluster {best.cluster_name}: {voters} of {plan.voters} voters are here, {plan.voters // 2 + 1} are needed."
-        f"\n\n{_columns(rows)}\n\n{_columns(facts)}"
+        f"Cluster {best.cluster_name}: {voters} of {plan.voters} voters survive, {plan.voters // 2 + 1} are"
+        f" needed.\n\n{_columns(rows)}\n\n{_columns(facts)}"
     )
 
 
 def _row(comparison: SurvivorComparison) -> tuple[object, ...]:
     survivor = comparison.survivor
-    note = "" if survivor.log_complete else "a new disk, not brought up to date"
+    note = "" if survivor.log_complete else "a new disk that has not caught up"
     return (
         survivor.node_id,
         comparison.role,
@@ -130,9 +132,9 @@ def _row(comparison: SurvivorComparison) -> tuple[object, ...]:
 def _restore_given_up(plan: Plan) -> str:
     sha256 = dict(plan.best.restores)[plan.given_up_from]
     return (
-        f"the restore at index {plan.given_up_from} (of the snapshot with SHA-256 {sha256}) and everything written "
-        f"after it, to index {plan.best.last.index}, whether it was acknowledged or not. "
-        "The state is that before the restore"
+        f"the restore at index {plan.given_up_from} (of the snapshot with SHA-256 {sha256}) and everything"
+        f" written after it, to index {plan.best.last.index}, whether it was acknowledged or not. The data"
+        " returns to its state before the restore"
     )
 
 
@@ -140,17 +142,18 @@ def _possibly_lost(plan: Plan) -> str:
     if not plan.may_lose:
         return "nothing that was acknowledged, unless members were added or removed since that log's end"
     return (
-        f"writes that were acknowledged after index {plan.best.last.index}. A majority of the voters is given up, and "
-        "what only they had cannot be known from here"
+        f"writes that were acknowledged after index {plan.best.last.index}. A majority of the voters is"
+        " abandoned, and the survivors cannot tell which entries only those voters had"
     )
 
 
 def question(plan: Plan) -> str:
     """Return the warning that precedes the confirmation prompt."""
-    restore = f"Given up for good: {_restore_given_up(plan)}. " if plan.given_up_from else ""
+    restore = f"Permanently discarded: {_restore_given_up(plan)}. " if plan.given_up_from else ""
     return (
-        f"{restore}{plan.best.node_id} becomes the only member of {plan.best.cluster_name}. This cannot be undone. "
-        "The members given up must never run again with their data: destroy their folders, or keep them switched off."
+        f"{restore}{plan.best.node_id} becomes the only member of {plan.best.cluster_name}. This cannot be"
+        " undone. The abandoned members must never run again with their data: destroy their data folders, or"
+        " keep them switched off."
     )
 
 
@@ -161,14 +164,14 @@ def recovered_text(done: Recovered) -> str:
         comparison.survivor.node_id for comparison in done.plan.comparisons if comparison.survivor is not done.plan.best
     ]
     steps: list[str] = [
-        f"Start {best} with its configuration as it is, and unseal it. It leads by itself.",
+        f"Start {best} with its existing configuration, and unseal it. It becomes the leader automatically.",
         *(
-            f"On {node}: move the data folder away, set initial_members: [] in node.yaml, start it, and tell {best}: "
-            f"holdfast operator raft join {node} CLUSTER_ADDRESS API_ADDRESS"
+            f"On {node}: move the data folder away, set initial_members: [] in node.yaml, start the node, and"
+            f" run against {best}: holdfast operator raft join {node} CLUSTER_ADDRESS API_ADDRESS"
             for node in others
         ),
-        "Add machines in place of those that were given up, the same way. Unseal each once it has caught up.",
-        "Destroy the data folders of those that were given up, or keep them switched off.",
+        ("Replace the abandoned members with new machines in the same way. Unseal each node once it has caught up."),
+        "Destroy the data folders of the abandoned members, or keep those machines switched off.",
     ]
     numbered = "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     return f"{best} is the only member now (index {done.index}, term {done.plan.term}).\n\n{numbered}"

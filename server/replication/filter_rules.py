@@ -34,7 +34,7 @@ class Target:
 
     @property
     def local(self) -> bool:
-        """Whether it is a local mount, whose records are never sent."""
+        """Return whether the mount is local. The records of a local mount are never replicated."""
         return isinstance(self.entry, Mount) and self.entry.local
 
 

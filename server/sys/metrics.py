@@ -88,7 +88,7 @@ class ObservingPaths:
             ),
             sys_mount(
                 "config/state",
-                "How this node is configured.",
+                "The node's configuration.",
                 PathSpec("sanitized", {read: state}, "This node's configuration."),
             ),
         ]

@@ -87,7 +87,7 @@ def _unseal(status: SealStatus, on_quorum_return: str) -> str:
         return f"The node is trying its auto-unseal providers. If it stays sealed: {by_hand}."
     if on_quorum_return == "peers":
         return f"The node is requesting the key from an unsealed member. If it stays sealed: {by_hand}."
-    return f"Unseal it: {by_hand}."
+    return f"Unseal the node: {by_hand}."
 
 
 _INIT = {

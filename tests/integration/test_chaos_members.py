@@ -103,7 +103,7 @@ def test_a_node_with_flipped_bits_serves_nothing_wrong(world: World, where: str)
 
 def test_a_node_restored_from_an_old_image_catches_up(world: World) -> None:
     victim = next(node_id for node_id in sorted(world.cluster.nodes) if node_id != world.cluster.leader())
-    with pytest.raises(FaultError, match="take_image comes first"):
+    with pytest.raises(FaultError, match="call take_image first"):
         restore_image(victim).inject(world)
     put(world, "image", 1)
     take_image(victim).inject(world)

@@ -58,12 +58,12 @@ def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(producti
     assert "plain client: 2" in done.stderr
     assert "presented a certificate that the configured CA did not sign" in done.stderr
     assert "KNOWN" not in done.stderr
-    assert "Until what refuses is found:\n\n  holdfast network-rule report" in done.stderr
+    assert "Until the rejecting rule is identified:\n\n  holdfast network-rule report" in done.stderr
 
     report = json.loads(done.stdout)
     assert report["done"]
     assert [step["name"] for step in report["steps"]] == [
-        "somebody looks", "what refuses is found", "applications are served again"
+        "the operator investigates", "the rejecting rule is identified", "applications are served again"
     ]  # fmt: skip
     (refused,) = [command for command in report["commands"] if command["error"]]
     assert refused["command"] == "kv put -address"

@@ -207,7 +207,7 @@ def _replica_text(state: ReplicaState) -> str:
         "State Digest": state.state_digest,
         "Log Digest": state.log_digest,
         "Compared Up To": state.compared_index or "not yet",
-        "Read Again Up To": state.scrubbed_index or "not yet",
+        "Scrubbed Up To": state.scrubbed_index or "not yet",
     }
     if state.differing:
         rows["Differs From"] = ", ".join(state.differing)

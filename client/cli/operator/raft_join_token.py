@@ -74,7 +74,7 @@ def list_(app: App) -> None:
     with app.client() as client:
         names = (client.logical.list(_TOKENS).data or {}).get("keys", [])
         tokens = [client.logical.read(f"{_TOKENS}/{name}").data or {} for name in names]
-    rows = [[t["id"][:16], t["node_id"] or "any", t["expire_time"], t["used_by"] or "nobody yet"] for t in tokens]
+    rows = [[t["id"][:16], t["node_id"] or "any", t["expire_time"], t["used_by"] or "unused"] for t in tokens]
     app.show({"data": {"tokens": tokens}}, lambda: table(["Id", "Node", "Expires", "Used By"], rows))
 
 

@@ -107,14 +107,14 @@ def _show_keys(app: App, status: KeyStatus) -> None:
         ("Key Term", status.term),
         ("Install Time", status.install_time or "unknown"),
         ("Encryptions (at most)", status.encryptions),
-        ("Terms kept", f"{status.terms}, from {status.oldest_term}"),
+        ("Terms retained", f"{status.terms}, from {status.oldest_term}"),
         ("Rotation by age", f"{policy.interval_s} s" if policy.interval_s else "off"),
         ("Rotation by count", policy.max_encryptions),
     ]
     if reencryption is None:
         rows.append(("Re-encryption", "none so far" if policy.reencrypt else "off"))
     else:
-        state = "finished" if reencryption.finished else "under way"
+        state = "finished" if reencryption.finished else "in progress"
         progress = f"{reencryption.scanned} records seen, {reencryption.rewritten} rewritten"
         rows.append(("Re-encryption", f"to term {reencryption.target_term} {state}: {progress}"))
     app.show(facts, lambda: table(("Key", "Value"), rows))

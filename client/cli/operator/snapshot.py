@@ -191,7 +191,7 @@ def _text(info: SnapshotInfo) -> str:
             "Raft Term": meta.term,
             "Created": meta.created,
             "Version": meta.version,
-            "Made By": meta.node_id,
+            "Created By": meta.node_id,
             "Members": ", ".join(member.node_id for member in meta.members),
             "Size": f"{info.size} bytes",
             **{f"Records ({name})": count for name, count in sorted(meta.records.items())},

@@ -73,7 +73,7 @@ async def answer(
 async def answer_with_status(
     data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
 ) -> Response:
-    """Like `answer`, but the HTTP status reports failed items."""
+    """Return the response to a batch, with an HTTP status that reports failed items."""
     result, failed, succeeded = await _serve_items(data, members, serve, blank or {})
     if not failed:
         return Response(data=result)

@@ -82,7 +82,7 @@ def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
 
     mistyped = LoggedCommand("operator unseal", 110.0, 112.0, 2, "this is not a share")
     assert [step.name for step in record.observe(DrillObservation([before, mistyped], sealed), 112.5)] == [
-        "somebody looks"
+        "the operator investigates"
     ]
     assert "the first share is given" in hint(record)
 

@@ -175,7 +175,7 @@ def give(holder: int, *, takes: bool, wrong: bool):
 def test_who_gave_what_is_reported_and_no_share_is() -> None:
     told = give(2, takes=True, wrong=False)
     assert told == {"person": "share holder 2", "inputs": 2, "said": "node-1: 1 of 3; node-2: 1 of 3"}
-    assert give(1, takes=False, wrong=True)["said"] == "node-1: refused as mistyped; node-2: refused as mistyped"
+    assert give(1, takes=False, wrong=True)["said"] == "node-1: rejected as mistyped; node-2: rejected as mistyped"
 
 
 @pytest.mark.parametrize(("takes", "wrong"), [(True, True), (False, False)])

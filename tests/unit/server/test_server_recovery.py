@@ -71,7 +71,7 @@ def test_a_report_says_what_its_folder_says_and_does_for_it(tmp_path: Path) -> N
     with pytest.raises(AlreadyExists, match="not overwritten"):
         data_folders.write_report(report, data_folders.inspect(better))
     done = apply([better], [report])
-    assert "node-4: its log holds the most" in plan_text(done.plan)
+    assert "node-4: its log is the most complete" in plan_text(done.plan)
     assert done.configuration.members == (
         Member(node_id="node-4", cluster_address="127.0.0.4:1", api_address="moved.example.org:8200"),
     )
@@ -159,7 +159,7 @@ def test_a_restore_whose_file_is_nowhere_can_be_given_up_with_all_that_follows(t
     assert (refused.code, "lost, see --give-up-restore" in refused.err) == (1, True)
     unasked = recover("apply", "--data-dir", folder, "--give-up-restore")
     assert unasked.code == 1
-    assert "Given up for good: the restore at index 7" in unasked.err
+    assert "Permanently discarded: the restore at index 7" in unasked.err
     assert sha256.hex() in unasked.err
     assert data_folders.inspect(Path(folder)).last.index == 7, "nothing was done"
     done = recover("apply", "--data-dir", folder, "--give-up-restore", "--confirm", "production")
@@ -169,7 +169,7 @@ def test_a_restore_whose_file_is_nowhere_can_be_given_up_with_all_that_follows(t
 
 
 def test_no_other_restore_is_given_up(tmp_path: Path) -> None:
-    with pytest.raises(FailedPrecondition, match="none to give up"):
+    with pytest.raises(FailedPrecondition, match="no restore to abandon"):
         apply([stopped(tmp_path / "4", "node-4", 5)], [], give_up_restore=True)
 
 
