@@ -100,11 +100,11 @@ class ChaosCluster:
 
     def leader(self) -> str | None:
         """Return the id of the node that reports itself as leader in the highest term, or None."""
-        responses = self.ask_all(lambda client: client.sys.leader())
+        responses = self.query_all(lambda client: client.sys.leader())
         leading = [(response.term, node_id) for node_id, response in responses.items() if response.is_self]
         return max(leading)[1] if leading else None
 
-    def ask_all(self, question: Callable[[Client], Any]) -> dict[str, Any]:
+    def query_all(self, question: Callable[[Client], Any]) -> dict[str, Any]:
         """Query all running nodes concurrently and return the successful responses by node id."""
         running = [node_id for node_id, node in self.nodes.items() if node.running]
         answers: dict[str, Any] = {}
@@ -325,7 +325,7 @@ def wait_serving(cluster: ChaosCluster, timeout_s: float) -> str:
     """Wait until all running nodes agree on an unsealed leader, and return its id. Raises ClusterError."""
     deadline = time.monotonic() + timeout_s
     while time.monotonic() < deadline:
-        responses: dict[str, Leader] = cluster.ask_all(lambda client: client.sys.leader())
+        responses: dict[str, Leader] = cluster.query_all(lambda client: client.sys.leader())
         leaders = {response.leader_id for response in responses.values()}
         if len(leaders) == 1 and len(responses) == sum(node.running for node in cluster.nodes.values()):
             leader = leaders.pop()

@@ -66,12 +66,12 @@ class Monitor:
                 self.states.pop(node_id, None)
                 return
             asked_ns = int(self._history.elapsed_s() * 1e9)
-            state = self._ask(node_id)
+            state = self._query(node_id)
             value = {"role": state.role, "sealed": state.sealed, "term": state.term, "leader": state.leader}
             self.states[node_id] = state
             self._history.note(MONITOR, "state", node=node_id, value=value, details={"asked_ns": asked_ns})
 
-    def _ask(self, node_id: str) -> NodeState:
+    def _query(self, node_id: str) -> NodeState:
         if not self._cluster.nodes[node_id].running:
             return NodeState(DOWN)
         try:

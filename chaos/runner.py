@@ -228,7 +228,7 @@ class Run:
         """Return each replica's state once all have applied the same index, or after AGREEMENT_S."""
         end_ns = self.clock.now_ns() + int(AGREEMENT_S * 1e9)
         while True:
-            states = cluster.ask_all(lambda client: dataclasses.asdict(client.raft.replica_state()))
+            states = cluster.query_all(lambda client: dataclasses.asdict(client.raft.replica_state()))
             same = len({state["applied_index"] for state in states.values()}) == 1
             if (same and len(states) == len(cluster.nodes)) or self.clock.now_ns() > end_ns:
                 return states

@@ -59,7 +59,7 @@ class Auditing:
     ) -> None:
         self._node_id = node_id
         self._calls = calls
-        serve_member(calls, TEST_CALL, self._answer_test, runtime.on_fatal)
+        serve_member(calls, TEST_CALL, self._serve_test, runtime.on_fatal)
         self.devices = AuditDevices(
             {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
             node_id=node_id,
@@ -104,7 +104,7 @@ class Auditing:
             n for n, failure in results.items() if failure is None
         ]
 
-    async def _answer_test(self, caller: str, payload: bytes) -> bytes:
+    async def _serve_test(self, caller: str, payload: bytes) -> bytes:
         test = decode_message(payload, _Test, "a test of an audit device")
         await self._consensus.read_barrier(timeout_s=TEST_S)
         txn = Transaction(self._consensus, self._barrier())

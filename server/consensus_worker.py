@@ -213,12 +213,12 @@ def _remember_events() -> list[tuple[float, str]]:
 async def _serve(worker: Worker) -> None:
     orders = asyncio.StreamReader(limit=LINE_BYTES_MAX)
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(orders), sys.stdin)
-    _answer({"ready": True})
+    _write_response({"ready": True})
     while line := await orders.readline():
-        _answer(await worker.obey(msgspec.json.decode(line, type=Order)))
+        _write_response(await worker.obey(msgspec.json.decode(line, type=Order)))
 
 
-def _answer(response: dict[str, Any]) -> None:
+def _write_response(response: dict[str, Any]) -> None:
     sys.stdout.buffer.write(msgspec.json.encode(response) + b"\n")
     sys.stdout.buffer.flush()
 

@@ -113,7 +113,7 @@ class PeerForwarder:
             if name is None:
                 raise
         reply = await self._call(leader_id, name, released_actions.order(request), request.timeout_s)
-        return released_actions.answered(request.path, reply)
+        return released_actions.decode_response(request.path, reply)
 
     async def _call(self, leader_id: str, name: str, payload: bytes, timeout_s: float) -> bytes:
         return await call_member(self._calls, leader_id, name, payload, timeout_s=timeout_s)
@@ -148,8 +148,8 @@ def serve_forwarded(
         serve_member(calls, name, response, on_fatal)
     for path, name in released_actions.CALLS.items():
 
-        async def answer_order(caller: str, payload: bytes, path: str = path) -> bytes:
+        async def serve_released_action(caller: str, payload: bytes, path: str = path) -> bytes:
             order = released_actions.ordered(path, payload, forwarded_by=caller)
-            return released_actions.answer(path, await handle(order))
+            return released_actions.encode_response(path, await handle(order))
 
-        serve_member(calls, name, answer_order, on_fatal)
+        serve_member(calls, name, serve_released_action, on_fatal)

@@ -49,7 +49,7 @@ def ordered(path: str, payload: bytes, *, forwarded_by: str) -> Request:
         ) from None
 
 
-def answer(path: str, response: Response) -> bytes:
+def encode_response(path: str, response: Response) -> bytes:
     """Encode a response for a 0.1.0 follower."""
     data = dict(response.data or {})
     if path == _MEMBERS:
@@ -58,7 +58,7 @@ def answer(path: str, response: Response) -> bytes:
     return msgspec.msgpack.encode(data)
 
 
-def answered(path: str, reply: bytes) -> Response:
+def decode_response(path: str, reply: bytes) -> Response:
     """Decode a response from a 0.1.0 leader."""
     try:
         data = msgspec.msgpack.decode(reply, type=dict[str, Any])

@@ -36,7 +36,7 @@ from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
-DROPPED_AT_ONCE_MAX = 100
+DELETED_WITH_ROLE_MAX = 100
 """How many secret IDs are deleted in the same write as their role. The rest are unusable, and tidy removes them."""
 
 _ID = Text("Role ID. A new role gets a random one by default.", bytes_max=512)
@@ -160,7 +160,7 @@ class _Roles(Records[Role]):
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
         view.delete(f"owner/{record.uuid}")
         view.delete((await hashes(view)).role_id(record.role_id))
-        for hashed in await view.list(f"secret/{record.uuid}/id", limit=DROPPED_AT_ONCE_MAX):
+        for hashed in await view.list(f"secret/{record.uuid}/id", limit=DELETED_WITH_ROLE_MAX):
             if (secret := await load_secret_id(view, record, hashed)) is not None:
                 await remove(view, record.uuid, hashed, secret)
 

@@ -24,10 +24,12 @@ class LoginRejected(Exception):
     """A login is rejected. The message gives operators the reason, and quotes no secret and no client input."""
 
 
-def login_handler(told: str, authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]]) -> Handler:
+def login_handler(
+    generic_error: str, authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]]
+) -> Handler:
     """Create a login handler.
 
-    told: the generic error message for the client.
+    generic_error: the generic error message for the client.
     authenticate: authenticates the client or raises LoginRejected.
     """
 
@@ -35,13 +37,13 @@ def login_handler(told: str, authenticate: Callable[[HandlerContext, StorageView
         try:
             return Response(login=await authenticate(ctx, view))
         except LoginRejected as refused:
-            raise LoginRefused(told, why=str(refused)) from None
+            raise LoginRefused(generic_error, why=str(refused)) from None
 
     return handle
 
 
 def login_path(
-    told: str,
+    generic_error: str,
     authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]],
     members: Mapping[str, Field],
     help_: str,
@@ -52,7 +54,11 @@ def login_path(
     recorded in storage, so a concurrent second login conflicts and is evaluated again.
     """
     login = OperationSpec(
-        login_handler(told, authenticate), "Log in and receive a token.", members, in_turn=False, asks_outside=True
+        login_handler(generic_error, authenticate),
+        "Log in and receive a token.",
+        members,
+        in_turn=False,
+        asks_outside=True,
     )
     return PathSpec("login", {Operation.UPDATE: login}, help_, unauthenticated=True)
 

@@ -73,10 +73,10 @@ class _Paths:
         self._opener = urllib.request.build_opener(*handlers)
 
     def write(self, path: str, data: dict[str, Any]) -> dict[str, Any]:
-        return self._ask("POST", path, json.dumps(data).encode())
+        return self._send("POST", path, json.dumps(data).encode())
 
     def read(self, path: str) -> dict[str, Any]:
-        return self._ask("GET", path, None)
+        return self._send("GET", path, None)
 
     def mount_kv(self) -> None:
         """Mount KV version 2 at `secret/` unless that mount exists."""
@@ -94,7 +94,7 @@ class _Paths:
                     raise
                 time.sleep(0.1)
 
-    def _ask(self, method: str, path: str, body: bytes | None) -> dict[str, Any]:
+    def _send(self, method: str, path: str, body: bytes | None) -> dict[str, Any]:
         headers = {"X-Vault-Token": self._token, "Content-Type": "application/json"}
         request = urllib.request.Request(f"{self._url}/v1/{path}", body, headers, method=method)  # noqa: S310
         try:

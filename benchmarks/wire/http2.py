@@ -130,7 +130,7 @@ class Http2Connection:
             if stop > end:
                 break
             if kind in (_DATA, _HEADERS):
-                if (response := self._answered(kind, flags, number, data[at + 9 : stop])) is not None:
+                if (response := self._process_frame(kind, flags, number, data[at + 9 : stop])) is not None:
                     done.append((number, response))
             else:
                 self._control(kind, flags, number, data[at + 9 : stop], done)
@@ -165,7 +165,7 @@ class Http2Connection:
             last = start + self._frame_max >= len(body)
             self._stream.write(_framed(_DATA, _END_STREAM if last else 0, number, part))
 
-    def _answered(self, kind: int, flags: int, number: int, payload: bytes) -> WireResponse | None:
+    def _process_frame(self, kind: int, flags: int, number: int, payload: bytes) -> WireResponse | None:
         """Process a DATA or HEADERS frame, and return the response if the frame completes it."""
         stream = self._in_flight.get(number)
         if kind == _DATA:

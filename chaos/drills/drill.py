@@ -43,7 +43,7 @@ class ClusterObserver:
 
     def observe(self) -> DrillObservation:
         """Return the current state of the cluster and the commands run so far."""
-        statuses: Mapping[str, SealStatus] = self._cluster.ask_all(lambda client: client.sys.seal_status())
+        statuses: Mapping[str, SealStatus] = self._cluster.query_all(lambda client: client.sys.seal_status())
         return DrillObservation(
             typed=self._folder.typed(),
             nodes={node_id: NodeObservation(status.sealed, status.progress) for node_id, status in statuses.items()},
@@ -56,7 +56,7 @@ class ClusterObserver:
         self._application.close()
 
     def _members(self) -> Mapping[str, bool]:
-        answers: Mapping[str, PeerList] = self._cluster.ask_all(lambda client: client.raft.list_peers())
+        answers: Mapping[str, PeerList] = self._cluster.query_all(lambda client: client.raft.list_peers())
         if not answers:
             return {}
         latest = max(answers.values(), key=lambda response: (response.term, response.index))

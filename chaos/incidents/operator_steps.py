@@ -36,7 +36,7 @@ def submits_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool =
     cluster: submit the share for the whole cluster (`operator unseal -cluster`).
     """
 
-    def give(world: World) -> Mapping[str, Any]:
+    def submit(world: World) -> Mapping[str, Any]:
         share = world.cluster.shares[holder - 1]
         if wrong:
             share = mistyped(share)
@@ -48,7 +48,7 @@ def submits_share(holder: int, *nodes: str, wrong: bool = False, cluster: bool =
 
     to = nodes[0] if len(nodes) == 1 else f"{nodes[0]} to {nodes[-1]}"
     does = f"{'mistypes a share' if wrong else 'submits a share'} to {to}{' for all nodes' if cluster else ''}"
-    return operator_step(f"share holder {holder}", does, give)
+    return operator_step(f"share holder {holder}", does, submit)
 
 
 def _submit_share(sys: Any, share: str, *, wrong: bool, cluster: bool) -> str:
@@ -78,7 +78,7 @@ def resets_unseal(who: str, *nodes: str) -> Fault:
 def checks_seal_status(who: str) -> Fault:
     """Return a step that checks the seal status of every node (`holdfast status`)."""
 
-    def look(world: World) -> Mapping[str, Any]:
+    def list_sealed(world: World) -> Mapping[str, Any]:
         sealed = []
         for node_id in world.cluster.nodes:
             with world.cluster.client(node_id) as client:
@@ -86,7 +86,7 @@ def checks_seal_status(who: str) -> Fault:
                     sealed.append(node_id)
         return {"said": f"sealed: {', '.join(sealed) or 'no node'}"}
 
-    return operator_step(who, "checks which nodes are sealed", look)
+    return operator_step(who, "checks which nodes are sealed", list_sealed)
 
 
 def steps(entries: Sequence[Entry]) -> list[Entry]:

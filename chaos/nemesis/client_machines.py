@@ -58,7 +58,7 @@ def suspended_client(world: World, key: str) -> Injection:
             for restore in release:
                 restore()
             laptop.wake((world.clock.now_ns() - since_ns) / 1e9)
-            response = laptop.answer()
+            response = laptop.read_response()
             world.history.complete(
                 write, response["outcome"], version=response.get("version"), error=response.get("error", "")
             )
@@ -87,7 +87,7 @@ class _Laptop:
                 "ca_file": str(world.cluster.certs_dir / "ca.crt"),
             }
         )
-        self.answer()
+        self.read_response()
 
     def send_line(self, line: object) -> None:
         """Send a line."""
@@ -95,7 +95,7 @@ class _Laptop:
         self.process.stdin.write(json.dumps(line) + "\n")
         self.process.stdin.flush()
 
-    def answer(self) -> dict[str, Any]:
+    def read_response(self) -> dict[str, Any]:
         """Wait for the next line. Raises FaultError."""
         assert self.process.stdout is not None
         ready, _, _ = select.select([self.process.stdout], [], [], RESPONSE_TIMEOUT_S)

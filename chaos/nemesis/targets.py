@@ -54,11 +54,11 @@ def resolve(world: World, target: Target) -> list[str]:
 def _leader(world: World) -> str:
     leaders: list[str] = []
 
-    def look() -> bool:
+    def check_leader() -> bool:
         if (leader := world.cluster.leader()) is not None:
             leaders.append(leader)
         return bool(leaders)
 
-    if not world.until(look, LEADER_WAIT_S):
+    if not world.until(check_leader, LEADER_WAIT_S):
         raise FaultError(f"cannot target the leader: there was none for {LEADER_WAIT_S:.0f} s")
     return leaders[-1]

@@ -141,9 +141,9 @@ def _handle_completion(app: App) -> bool:
     """Handle a shell completion request. Return whether this invocation was one."""
     if not app.environment.get(VARIABLE):
         return False
-    from holdfast.client.cli.completion.commands import answer_shell
+    from holdfast.client.cli.completion.commands import handle_shell_request
 
-    return answer_shell(cli, app)
+    return handle_shell_request(cli, app)
 
 
 def main() -> None:

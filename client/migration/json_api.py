@@ -30,7 +30,7 @@ _PASSING = frozenset({408, 412, 425, 429, 472, 473, 502, 503, 504})
 
 
 class JsonApi:
-    """A client of the migration source. headers: sent with every request. told: called with the reason for each retry.
+    """A client of the migration source. headers: sent with every request. on_progress: receives each retry reason.
 
     Thread-safe: each thread has its own connection. Redirects are not followed, because the headers contain a token.
     """
@@ -43,7 +43,7 @@ class JsonApi:
         tls: ssl.SSLContext | None = None,
         sleep: Callable[[float], None] = time.sleep,
         clock: Callable[[], float] = time.monotonic,
-        told: Callable[[str], None] = lambda _: None,
+        on_progress: Callable[[str], None] = lambda _: None,
     ) -> None:
         place = urlsplit(address if "://" in address else f"https://{address}")
         try:
@@ -58,7 +58,7 @@ class JsonApi:
         self._base = place.path.rstrip("/")
         self._headers = dict(headers)
         self._tls = tls
-        self._sleep, self._clock, self._told = sleep, clock, told
+        self._sleep, self._clock, self._on_progress = sleep, clock, on_progress
         self._own = threading.local()
         self._connections: list[http.Connection] = []
         self._patience_s = FIRST_PATIENCE_S
@@ -93,7 +93,7 @@ class JsonApi:
             why = f"HTTP status {status}" if status else response.decode()
             if self._clock() - began > self._patience_s:
                 raise Unavailable(f"the source {self.address} is unavailable: {why}")
-            self._told(f"waiting for the source: {why}")
+            self._on_progress(f"waiting for the source: {why}")
             self._sleep(max(asked_s, pause * (0.5 + secrets.randbelow(1000) / 1000)))
             pause = min(pause * 2, _PAUSE_S_MAX)
 

@@ -31,11 +31,11 @@ class PeerCalls(Protocol):
 def serve_member(calls: PeerCalls, name: str, handle: Handler, on_fatal: Callable[[Fatal], None]) -> None:
     """Serve calls named `name`. A Fatal error is sent to the caller and also stops this node."""
 
-    async def answer(caller: str, payload: bytes) -> bytes:
+    async def serve(caller: str, payload: bytes) -> bytes:
         try:
             return await handle(caller, payload)
         except Fatal as error:
             on_fatal(error)
             raise
 
-    calls.serve(name, answer)
+    calls.serve(name, serve)

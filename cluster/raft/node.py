@@ -563,11 +563,11 @@ class RaftNode:
             )
         future: asyncio.Future[str] = self._loop.create_future()
 
-        def look(status: ConsensusStatus) -> None:
+        def check_status(status: ConsensusStatus) -> None:
             if status.leader_id not in ("", machine.node_id) and not future.done():
                 future.set_result(status.leader_id)
 
-        unsubscribe = self.on_role_change(look)
+        unsubscribe = self.on_role_change(check_status)
         self._transfers.add(future)
         try:
             machine.transfer(chosen)

@@ -67,7 +67,7 @@ class QuorumContact:
         """Return whether a request id belongs to a request that proves contact."""
         return question in self._asked_s or question == self._question
 
-    def answered(self, question: int, index: int | None, now_s: float) -> None:
+    def record_response(self, question: int, index: int | None, now_s: float) -> None:
         """Handle the response to a request. `index` is None if the responder is not the leader."""
         if index is not None:
             self.known_s = max(self.known_s, self._asked_s.get(question, self.known_s))

@@ -59,7 +59,7 @@ class ReadIndexQueries:
                 self._ask(question)
             fresh = self._barriers.ask(leader_id, now_s)
             if fresh is not None and not self._ask(fresh):
-                self._ask_later(fresh)
+                self._retry_later(fresh)
         self._barriers.applied(applied)
 
     def prove_contact(self, now_s: float) -> None:
@@ -84,14 +84,14 @@ class ReadIndexQueries:
 
     def _answered(self, question: int, index: int | None) -> None:
         if index is None:
-            self._ask_later(question)
+            self._retry_later(question)
         else:
-            self._barriers.answer(question, index)
+            self._barriers.record_response(question, index)
 
-    def _ask_later(self, question: int) -> None:
+    def _retry_later(self, question: int) -> None:
         """Requeue the reads of a failed request, and retry after a heartbeat interval."""
         self._due_s = self._clock() + self._timing.heartbeat_s
-        self._barriers.answer(question, None)
+        self._barriers.record_response(question, None)
 
     def on_read_index(self, node_id: str, message: ReadIndex) -> None:
         """Handle a member's ReadIndex request."""
@@ -112,6 +112,6 @@ class ReadIndexQueries:
     def on_read_index_reply(self, _node_id: str, message: ReadIndexReply) -> None:
         """Handle a ReadIndex response."""
         if self._contact.owns_request(message.question):
-            self._contact.answered(message.question, message.index, self._clock())
+            self._contact.record_response(message.question, message.index, self._clock())
         else:
             self._answered(message.question, message.index)

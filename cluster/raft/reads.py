@@ -165,7 +165,7 @@ class Barriers:
         self._open = {}
         return number
 
-    def answer(self, question: int, index: int | None) -> None:
+    def record_response(self, question: int, index: int | None) -> None:
         """Record the leader's response. None requeues the reads."""
         asked = self._asked.pop(question, None)
         if asked is None:
@@ -188,7 +188,7 @@ class Barriers:
             if not asked.barriers:
                 del self._asked[number]
             elif asked.leader_id != leader_id:
-                self.answer(number, None)
+                self.record_response(number, None)
             elif now_s - asked.sent_s > patience_s:
                 asked.sent_s = now_s
                 again.append(number)

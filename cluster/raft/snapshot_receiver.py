@@ -152,16 +152,16 @@ class SnapshotReceiver:
     def _continue_verification(self, current: IncomingSnapshot, verification: Generator[None]) -> None:
         ended: list[bool] = []
 
-        def look() -> None:
+        def verify_next_chunk() -> None:
             ended.append(next(verification, _END) is _END)
 
-        def looked(error: BaseException | None) -> None:
+        def on_verified(error: BaseException | None) -> None:
             if error is None and not ended[0] and current is self._current:
                 self._continue_verification(current, verification)
             else:
                 self._finished(current, error)
 
-        self._run_job(look, looked)
+        self._run_job(verify_next_chunk, on_verified)
 
     def _finished(self, current: IncomingSnapshot, error: BaseException | None) -> None:
         if current is not self._current:

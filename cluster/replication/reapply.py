@@ -71,7 +71,7 @@ class Reapplier:
             )
             for node in primary.leader_first:
                 try:
-                    proposed = await primary.ask_node(node, CALL, request, wire.Proposed, timeout_s=2 * COMMIT_S)
+                    proposed = await primary.send_to_node(node, CALL, request, wire.Proposed, timeout_s=2 * COMMIT_S)
                 except PrimaryError as trouble:
                     if isinstance(trouble.error, Unimplemented):
                         raise FailedPrecondition("the primary runs an older version: upgrade it first") from None

@@ -69,13 +69,15 @@ class RemotePrimary:
         """Send a request to the current node. On failure, switch to the next node and raise PrimaryError."""
         node = self.node
         try:
-            return await self.ask_node(node, name, question, form, timeout_s=RESPONSE_TIMEOUT_S + wait_s)
+            return await self.send_to_node(node, name, question, form, timeout_s=RESPONSE_TIMEOUT_S + wait_s)
         except PrimaryError:
             if node == self.node:
                 self.turn()
             raise
 
-    async def ask_node(self, node: str, name: str, question: msgspec.Struct, form: type[M], *, timeout_s: float) -> M:
+    async def send_to_node(
+        self, node: str, name: str, question: msgspec.Struct, form: type[M], *, timeout_s: float
+    ) -> M:
         """Send a request to a specific node. Raises PrimaryError."""
         try:
             response = await self._cluster.call(node, name, wire.encode(question), timeout_s=timeout_s)

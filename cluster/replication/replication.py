@@ -292,7 +292,9 @@ class Replication:
         try:
             for node in remote.nodes:
                 try:
-                    await remote.ask_node(node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S)
+                    await remote.send_to_node(
+                        node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S
+                    )
                 except PrimaryError as trouble:
                     if trouble.refused and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)

@@ -113,7 +113,9 @@ class Reporter:
     async def _report(self, primary: RemotePrimary, node: str, report: wire.Report) -> wire.Reported | None:
         report = replace(report, echo=self._stamps.get(node, 0.0))
         try:
-            response = await primary.ask_node(node, wire.REPORT, report, wire.Reported, timeout_s=RESPONSE_TIMEOUT_S)
+            response = await primary.send_to_node(
+                node, wire.REPORT, report, wire.Reported, timeout_s=RESPONSE_TIMEOUT_S
+            )
         except PrimaryError as trouble:
             if trouble.may_have_arrived:
                 self._last_s = self._runtime.monotonic()

@@ -197,7 +197,9 @@ class SharedWrites:
             electing = False
             for node in primary.leader_first:
                 try:
-                    response = await primary.ask_node(node, wire.PROPOSE, question, wire.Proposed, timeout_s=timeout_s)
+                    response = await primary.send_to_node(
+                        node, wire.PROPOSE, question, wire.Proposed, timeout_s=timeout_s
+                    )
                 except PrimaryError as trouble:
                     if isinstance(trouble.error, NotLeader | NoLeader):
                         electing = True

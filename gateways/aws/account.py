@@ -50,7 +50,7 @@ class Account:
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise aws_error("SerializationException", "the request must be a JSON object in UTF-8") from None
 
-    async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
+    async def send(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request for a path in the mount, omitting parameters that are None. Raises as `Core.handle`."""
         parameters = {name: value for name, value in (data or {}).items() if value is not None}
         request = request_of(
@@ -58,7 +58,7 @@ class Account:
         )
         return data_of(await self._handle(request))
 
-    async def ask_cluster(self, path: str) -> dict[str, Any]:
+    async def read_root_path(self, path: str) -> dict[str, Any]:
         """Read a path in the root namespace."""
         call = msgspec.structs.replace(self._call, namespace="")
         return data_of(await self._handle(request_of(call, Operation.READ, path)))
@@ -71,7 +71,7 @@ class Account:
 
     async def described(self, path: str) -> dict[str, Any]:
         """Read all metadata of a secret."""
-        return await self.ask(Operation.READ, f"metadata/{path}", {"details": True})
+        return await self.send(Operation.READ, f"metadata/{path}", {"details": True})
 
     async def found(
         self, secret_id: str, read: Callable[[str], Awaitable[dict[str, Any]]]

@@ -182,7 +182,7 @@ class AwsGateway:
         """Send core a request without a token, so that the failed attempt is rate-limited and audited."""
         account = Account(self._handle, call, self._places, b"", self._now())
         try:
-            await account.ask(Operation.READ, "config")
+            await account.send(Operation.READ, "config")
         except Unauthenticated:
             return
         raise AssertionError("a request without a token succeeded")

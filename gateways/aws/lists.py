@@ -136,7 +136,7 @@ async def _fetch_page(
     account: Account, after: str, limit: int, *, deleted: bool | None
 ) -> tuple[list[dict[str, Any]], str]:
     options = {"details": True, "recursive": True, "filtered": True}
-    response = await account.ask(
+    response = await account.send(
         Operation.LIST, "metadata", {**options, "deleted": deleted, "after": after or None, "limit": limit}
     )
     return response["secrets"], response["next"]

@@ -26,5 +26,5 @@ async def get_random(account: Account) -> dict[str, Any]:
     """Generate a password without storing it."""
     rules = msgspec.structs.asdict(account.members(_Rules))
     rules["length"] = rules.pop("password_length")
-    response = await account.ask(Operation.UPDATE, "random-password", rules)
+    response = await account.send(Operation.UPDATE, "random-password", rules)
     return {"RandomPassword": response["password"]}

@@ -37,35 +37,35 @@ async def put(account: Account) -> dict[str, Any]:
     params = account.members(_Put)
     path, shown = await _resolve(account, params)
     data = {"policy": params.resource_policy, "block_public": params.block_public_policy}
-    await account.ask(Operation.UPDATE, f"resource-policy/{path}", data)
+    await account.send(Operation.UPDATE, f"resource-policy/{path}", data)
     return shown
 
 
 async def get(account: Account) -> dict[str, Any]:
     """GetResourcePolicy."""
     path, shown = await _resolve(account, account.members(_Named))
-    response = await account.ask(Operation.READ, f"resource-policy/{path}")
+    response = await account.send(Operation.READ, f"resource-policy/{path}")
     return shown | without_none(ResourcePolicy=response["policy"])
 
 
 async def delete(account: Account) -> dict[str, Any]:
     """DeleteResourcePolicy."""
     path, shown = await _resolve(account, account.members(_Named))
-    await account.ask(Operation.DELETE, f"resource-policy/{path}")
+    await account.send(Operation.DELETE, f"resource-policy/{path}")
     return shown
 
 
 async def list_names(account: Account) -> dict[str, Any]:
     """ListResourcePolicies."""
     path, _ = await _resolve(account, account.members(_Named))
-    response = await account.ask(Operation.READ, f"resource-policy/{path}")
+    response = await account.send(Operation.READ, f"resource-policy/{path}")
     return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if response["policy"] else []}
 
 
 async def validate(account: Account) -> dict[str, Any]:
     """ValidateResourcePolicy."""
     params = account.members(_Validate)
-    response = await account.ask(Operation.UPDATE, "validate-resource-policy", {"policy": params.resource_policy})
+    response = await account.send(Operation.UPDATE, "validate-resource-policy", {"policy": params.resource_policy})
     errors = [{"CheckName": error["check"], "ErrorMessage": error["message"]} for error in response["errors"]]
     return {"PolicyValidationPassed": not errors, "ValidationErrors": errors}
 

@@ -67,7 +67,7 @@ async def stop(account: Account) -> dict[str, Any]:
             INVALID_REQUEST, "the secret is not a replica in this region: send the request to the replica's region"
         )
     given = {"replicas": [one for one in found["replicas"] if one != here], "exists": True, "details": True}
-    changed = await account.ask(Operation.UPDATE, f"metadata/{path}", given)
+    changed = await account.send(Operation.UPDATE, f"metadata/{path}", given)
     return {"ARN": account.identity_fields(path, changed)["ARN"]}
 
 
@@ -81,7 +81,7 @@ def regions_of(account: Account, replicas: tuple[Replica, ...]) -> list[str]:
 
 async def _changed(account: Account, path: str, regions: list[str]) -> dict[str, Any]:
     given = {"replicas": regions, "exists": True, "details": True}
-    changed = await account.ask(Operation.UPDATE, f"metadata/{path}", given)
+    changed = await account.send(Operation.UPDATE, f"metadata/{path}", given)
     response = account.identity_fields(path, changed)
     return {"ARN": response["ARN"], "ReplicationStatus": await statuses(account, changed)}
 
@@ -92,13 +92,13 @@ async def statuses(account: Account, secret: dict[str, Any]) -> list[dict[str, A
     if not regions:
         return []
     known = {one["node_id"]: one for kind in await _replication_status(account) for one in kind.get("secondaries", ())}
-    sent_to = (await account.ask_cluster(f"{RECIPIENTS_PATH}/{account.mount}"))["keys"] if known else ()
+    sent_to = (await account.read_root_path(f"{RECIPIENTS_PATH}/{account.mount}"))["keys"] if known else ()
     return [{"Region": one, **_status(secret, known.get(one), left_out=one not in sent_to)} for one in regions]
 
 
 async def _replication_status(account: Account) -> list[dict[str, Any]]:
     """Return this cluster's DR and performance replication status."""
-    status = await account.ask_cluster(STATUS_PATH)
+    status = await account.read_root_path(STATUS_PATH)
     return [status["dr"], status["performance"]]
 
 

@@ -44,14 +44,14 @@ async def rotate(account: Account) -> dict[str, Any]:
         "version_id": params.client_request_token,
         "known_as": shown["ARN"],
     }
-    begun = await account.ask(Operation.UPDATE, f"rotation/{path}", data)
+    begun = await account.send(Operation.UPDATE, f"rotation/{path}", data)
     return shown | without_none(VersionId=begun["version_id"] or None)
 
 
 async def cancel(account: Account) -> dict[str, Any]:
     """CancelRotateSecret."""
     path, secret = await account.found(account.members(ById).secret_id, account.described)
-    stopped = await account.ask(Operation.DELETE, f"rotation/{path}")
+    stopped = await account.send(Operation.DELETE, f"rotation/{path}")
     return account.identity_fields(path, secret) | without_none(VersionId=stopped.get("version_id") or None)
 
 

@@ -105,7 +105,7 @@ async def create(account: Account) -> dict[str, Any]:
             del response["VersionStages"]
         else:
             fields = {**settings, "tags": tags or None, "exists": False, "details": True}
-            response = account.identity_fields(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
+            response = account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
     except FailedPrecondition as error:
         if error.details.get("kind") != DELETED:
             raise
@@ -125,7 +125,7 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
     """Return a version's value, with the fields that identify it."""
 
     async def read(path: str) -> dict[str, Any]:
-        return await account.ask(Operation.READ, f"data/{path}", {"details": True, ACCESSED: True, **version})
+        return await account.send(Operation.READ, f"data/{path}", {"details": True, ACCESSED: True, **version})
 
     path, secret = await account.found(secret_id, read)
     metadata = secret["metadata"]
@@ -159,7 +159,7 @@ async def update(account: Account) -> dict[str, Any]:
         del response["VersionStages"]
         return response
     fields = {**settings, "exists": True, "details": True}
-    return account.identity_fields(path, await account.ask(Operation.UPDATE, f"metadata/{path}", fields))
+    return account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:
@@ -175,7 +175,7 @@ async def _write(account: Account, path: str, value: Value, **members: Any) -> d
         "details": True,
         **members,
     }
-    response = await account.ask(Operation.UPDATE, f"data/{path}", data)
+    response = await account.send(Operation.UPDATE, f"data/{path}", data)
     return {
         **account.identity_fields(path, response["secret"]),
         "VersionId": response["version_id"],
@@ -227,7 +227,7 @@ async def delete(account: Account) -> dict[str, Any]:
         return await _purge(account, params.secret_id)
     path, secret = await account.found(params.secret_id, account.described)
     _check_unreplicated(secret)
-    deleted = await account.ask(Operation.DELETE, f"metadata/{path}", {"recovery_window": (days or 30) * DAY_S})
+    deleted = await account.send(Operation.DELETE, f"metadata/{path}", {"recovery_window": (days or 30) * DAY_S})
     return {**account.identity_fields(path, secret), "DeletionDate": unix_time(deleted["purge_time"])}
 
 
@@ -241,7 +241,7 @@ async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
     try:
         path, secret = await account.found(secret_id, account.described)
         _check_unreplicated(secret)
-        await account.ask(Operation.UPDATE, f"purge/{path}")
+        await account.send(Operation.UPDATE, f"purge/{path}")
     except NotFound as error:
         if error.details or secret_id.startswith("arn:"):
             raise
@@ -252,7 +252,7 @@ async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
 async def restore(account: Account) -> dict[str, Any]:
     """RestoreSecret."""
     path = await account.path(account.members(ById).secret_id)
-    return account.identity_fields(path, await account.ask(Operation.UPDATE, f"recover/{path}"))
+    return account.identity_fields(path, await account.send(Operation.UPDATE, f"recover/{path}"))
 
 
 async def move_stage(account: Account) -> dict[str, Any]:
@@ -264,7 +264,7 @@ async def move_stage(account: Account) -> dict[str, Any]:
         "move_to": params.move_to_version_id,
         "remove_from": params.remove_from_version_id,
     }
-    return account.identity_fields(path, await account.ask(Operation.UPDATE, f"stages/{path}", data))
+    return account.identity_fields(path, await account.send(Operation.UPDATE, f"stages/{path}", data))
 
 
 async def list_versions(account: Account) -> dict[str, Any]:
@@ -308,7 +308,7 @@ async def tag(account: Account) -> dict[str, Any]:
     """TagResource."""
     params = account.members(_TagResource)
     path = await account.path(params.secret_id)
-    await account.ask(Operation.PATCH, f"metadata/{path}", {"tags": tags_of(params.tags)})
+    await account.send(Operation.PATCH, f"metadata/{path}", {"tags": tags_of(params.tags)})
     return {}
 
 
@@ -316,5 +316,5 @@ async def untag(account: Account) -> dict[str, Any]:
     """UntagResource."""
     params = account.members(_UntagResource)
     path = await account.path(params.secret_id)
-    await account.ask(Operation.PATCH, f"metadata/{path}", {"tags": dict.fromkeys(params.tag_keys)})
+    await account.send(Operation.PATCH, f"metadata/{path}", {"tags": dict.fromkeys(params.tag_keys)})
     return {}

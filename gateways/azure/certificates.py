@@ -78,20 +78,20 @@ async def serve(vault: Vault) -> AzureResponse:
             return await issuers.serve_issuers(vault)
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
-            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup}))
+            return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/restore", {"backup": backup}))
         case "POST", [name, "create"]:
             new = vault.asked.members(ChangedCertificate)
             await _check_free(vault, name)
             data = {**policies.to_engine(new.policy), **new.to_parameters()}
-            response = await vault.ask(Operation.UPDATE, f"{mount}/certificates/{name}", data)
+            response = await vault.send(Operation.UPDATE, f"{mount}/certificates/{name}", data)
             # Clients fetch the result only after polling, so report "inProgress" even if the operation is complete.
             return _operation(vault, name, {**response, "status": "inProgress"}, status=202)
         case "POST", [name, "import"]:
             return await _import(vault, name)
         case "DELETE", [name]:
-            return _bundle(vault, await vault.ask(Operation.DELETE, f"{mount}/certificates/{name}"))
+            return _bundle(vault, await vault.send(Operation.DELETE, f"{mount}/certificates/{name}"))
         case "POST", [name, "backup"]:
-            response = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
+            response = await vault.send(Operation.READ, f"{mount}/backup/{name}")
             return AzureResponse(200, {"value": from_base64(response["backup"])})
         case _, [name, "policy"]:
             return await _policy(vault, name)
@@ -101,11 +101,11 @@ async def serve(vault: Vault) -> AzureResponse:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
-            return _bundle(vault, await vault.ask(Operation.READ, path))
+            return _bundle(vault, await vault.send(Operation.READ, path))
         case "PATCH", [name] | [name, _]:
             said = vault.asked.members(ChangedCertificate).to_parameters()
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
-            return _bundle(vault, await vault.ask(Operation.UPDATE, path, said))
+            return _bundle(vault, await vault.send(Operation.UPDATE, path, said))
         case _:
             raise unsupported_path()
 
@@ -118,12 +118,12 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
         case "GET", []:
             return await _list(vault, deleted=True)
         case "GET", [name]:
-            return _bundle(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
+            return _bundle(vault, await vault.send(Operation.READ, f"{mount}/deleted/{name}"))
         case "DELETE", [name]:
-            await vault.ask(Operation.DELETE, f"{mount}/deleted/{name}")
+            await vault.send(Operation.DELETE, f"{mount}/deleted/{name}")
             return AzureResponse(204)
         case "POST", [name, "recover"]:
-            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
+            return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/recover/{name}"))
         case _:
             raise unsupported_path()
 
@@ -131,7 +131,7 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
 async def as_secret(vault: Vault, name: str, version: str) -> AzureResponse:
     """Return a certificate with its private key, which Azure exposes as a secret."""
     path = f"{vault.places.certificates}/managed/private/{name}/{version or LATEST}"
-    response = await vault.ask(Operation.READ, path, {"without_key": True})
+    response = await vault.send(Operation.READ, path, {"without_key": True})
     return AzureResponse(
         200,
         {
@@ -162,7 +162,7 @@ async def _check_free(vault: Vault, name: str) -> None:
 async def _exists(vault: Vault, path: str) -> bool:
     """Return whether a path exists and the token can read it."""
     try:
-        await vault.ask(Operation.READ, path)
+        await vault.send(Operation.READ, path)
     except (NotFound, PermissionDenied, FailedPrecondition):
         return False
     return True
@@ -172,17 +172,19 @@ async def _import(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.members(ImportedCertificate)
     await _check_free(vault, name)
     data = {**policies.to_engine(new.policy), **new.to_parameters(), "bundle": new.value, "password": new.pwd}
-    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", data))
+    return _bundle(
+        vault, await vault.send(Operation.UPDATE, f"{vault.places.certificates}/managed/import/{name}", data)
+    )
 
 
 async def _policy(vault: Vault, name: str) -> AzureResponse:
     path, url = f"{vault.places.certificates}/managed/policies/{name}", vault.url("certificates", name, "policy")
     if vault.asked.method == "GET":
-        return AzureResponse(200, policies.from_engine(await vault.ask(Operation.READ, path), url))
+        return AzureResponse(200, policies.from_engine(await vault.send(Operation.READ, path), url))
     if vault.asked.method != "PATCH":
         raise unsupported_path()
     data = policies.to_engine(vault.asked.members(Policy))
-    return AzureResponse(200, policies.from_engine(await vault.ask(Operation.UPDATE, path, data), url))
+    return AzureResponse(200, policies.from_engine(await vault.send(Operation.UPDATE, path, data), url))
 
 
 async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
@@ -193,13 +195,13 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
         body = vault.asked.members(MergedCertificate)
         pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----" for encoded in body.x5c)
         data = {"certificates": pem, **body.to_parameters()}
-        return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
+        return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
     operations = {"GET": Operation.READ, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
     if method not in operations:
         raise unsupported_path()
     if method == "PATCH" and not vault.asked.members(Cancellation).cancellation_requested:
         raise InvalidArgument("a cancellation cannot be undone: create another version", field="cancellation_requested")
-    return _operation(vault, name, await vault.ask(operations[method], f"{mount}/pending/{name}"))
+    return _operation(vault, name, await vault.send(operations[method], f"{mount}/pending/{name}"))
 
 
 async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
@@ -214,7 +216,7 @@ async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
 async def _versions(vault: Vault, name: str) -> AzureResponse:
     limit = vault.asked.page_size()
     path = f"{vault.places.certificates}/managed/certificates/{name}"
-    response = await vault.ask(Operation.LIST, path, {"after": vault.after() or None, "limit": limit})
+    response = await vault.send(Operation.LIST, path, {"after": vault.after() or None, "limit": limit})
     items = [_item(vault, response["key_info"][number], version=True) for number in response["keys"]]
     return vault.page(items, "" if is_last(len(items), limit) else response["keys"][-1])
 

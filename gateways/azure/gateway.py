@@ -84,13 +84,13 @@ class AzureGateway:
         if path[0] not in _SERVED:
             raise unsupported_path()
         return await self._interceptor.serve(
-            _ENTRIES[path[0]], _call_of, (scope, azure_request), self._answer, azure_request
+            _ENTRIES[path[0]], _call_of, (scope, azure_request), self._respond, azure_request
         )
 
     async def _login(self, request: AzureRequest, call: Call) -> AzureResponse:
         return await login.serve(self._handle, self._places, request, call)
 
-    async def _answer(self, request: AzureRequest, call: Call) -> AzureResponse:
+    async def _respond(self, request: AzureRequest, call: Call) -> AzureResponse:
         if is_large(request.body):
             await self._bodies.authenticate(call, Operation.UPDATE, request.path[0])
         return await _SERVED[request.path[0]](Vault(self._handle, call, request, self._places))

@@ -61,7 +61,7 @@ async def serve_contacts(vault: Vault) -> AzureResponse:
         people = [msgspec.to_builtins(contact) for contact in vault.asked.members(Contacts).contacts]
         data = {"contacts": [{name: text for name, text in contact.items() if text is not None} for contact in people]}
     path = f"{vault.places.certificates}/managed/contacts"
-    response = await vault.ask(_OPERATIONS[method], path, data)
+    response = await vault.send(_OPERATIONS[method], path, data)
     return AzureResponse(200, {"id": vault.url("certificates", "contacts"), "contacts": response["contacts"]})
 
 
@@ -79,7 +79,7 @@ async def serve_issuers(vault: Vault) -> AzureResponse:
         raise unsupported_path()
     data = _issuer_parameters(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
     return AzureResponse(
-        200, _issuer_response(vault, await vault.ask(_OPERATIONS[method], f"{folder}/{rest[0]}", data))
+        200, _issuer_response(vault, await vault.send(_OPERATIONS[method], f"{folder}/{rest[0]}", data))
     )
 
 

@@ -118,18 +118,18 @@ async def serve(vault: Vault) -> AzureResponse:
             return await _list(vault, "versions")
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
-            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/sealed-restore", {"backup": backup}))
+            return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/sealed-restore", {"backup": backup}))
         case "POST", [name, "create"]:
             return await _create(vault, name)
         case "PUT", [name]:
             return await _import(vault, name)
         case "DELETE", [name]:
-            return _bundle(vault, await vault.ask(Operation.DELETE, f"{mount}/versions/{name}"))
+            return _bundle(vault, await vault.send(Operation.DELETE, f"{mount}/versions/{name}"))
         case "POST", [name, "rotate"]:
-            kind = (await vault.ask(Operation.READ, f"{mount}/versions/{name}/{LATEST}"))["type"]
-            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/versions/{name}", {"type": kind}))
+            kind = (await vault.send(Operation.READ, f"{mount}/versions/{name}/{LATEST}"))["type"]
+            return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/versions/{name}", {"type": kind}))
         case "POST", [name, "backup"]:
-            response = await vault.ask(Operation.READ, f"{mount}/sealed-backup/{name}")
+            response = await vault.send(Operation.READ, f"{mount}/sealed-backup/{name}")
             return AzureResponse(200, {"value": from_base64(response["backup"])})
         case "GET" | "PUT", [name, "rotationpolicy"]:
             return await _rotation(vault, name)
@@ -156,12 +156,12 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
         case "GET", []:
             return await _list(vault, "deleted")
         case "GET", [name]:
-            return _bundle(vault, await vault.ask(Operation.READ, f"{mount}/deleted/{name}"))
+            return _bundle(vault, await vault.send(Operation.READ, f"{mount}/deleted/{name}"))
         case "DELETE", [name]:
-            await vault.ask(Operation.DELETE, f"{mount}/deleted/{name}")
+            await vault.send(Operation.DELETE, f"{mount}/deleted/{name}")
             return AzureResponse(204)
         case "POST", [name, "recover"]:
-            return _bundle(vault, await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}"))
+            return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/recover/{name}"))
         case _:
             raise unsupported_path()
 
@@ -171,7 +171,7 @@ async def serve_random_bytes(vault: Vault) -> AzureResponse:
     count = vault.asked.members(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
         raise InvalidArgument("send a POST request with a count of 1 to 128", field="count")
-    response = await vault.ask(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
+    response = await vault.send(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
     return AzureResponse(200, {"value": from_base64(response["random_bytes"])})
 
 
@@ -183,7 +183,7 @@ async def _create(vault: Vault, name: str) -> AzureResponse:
     kind = jwk.type_of(new.kty, new.key_size, new.crv or "")
     path = f"{vault.places.keys}/versions/{name}"
     return _bundle(
-        vault, await vault.ask(Operation.UPDATE, path, {"type": kind, "hsm": new.kty.endswith(jwk.HSM), **data})
+        vault, await vault.send(Operation.UPDATE, path, {"type": kind, "hsm": new.kty.endswith(jwk.HSM), **data})
     )
 
 
@@ -193,13 +193,13 @@ async def _import(vault: Vault, name: str) -> AzureResponse:
     kind, key = jwk.private(new.key)
     in_hsm = new.key.kty.endswith(jwk.HSM) or new.hsm
     data |= {"type": kind, "private_key": base64.b64encode(key).decode(), "hsm": in_hsm}
-    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", data))
+    return _bundle(vault, await vault.send(Operation.UPDATE, f"{vault.places.keys}/versions/{name}", data))
 
 
 async def _update(vault: Vault, name: str, version: str) -> AzureResponse:
     new = vault.asked.members(ChangedKey)
     data = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
-    return _bundle(vault, await vault.ask(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", data))
+    return _bundle(vault, await vault.send(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", data))
 
 
 async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse:
@@ -221,8 +221,8 @@ async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse
 async def _rotation(vault: Vault, name: str) -> AzureResponse:
     path = f"{vault.places.keys}/keys/{name}"
     if vault.asked.method == "PUT":
-        await vault.ask(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.members(Rotation)))
-    key = await vault.ask(Operation.READ, path)
+        await vault.send(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.members(Rotation)))
+    key = await vault.send(Operation.READ, path)
     after, ttl = key["auto_rotate_period"], key.get("version_ttl", 0)
     actions = [{"trigger": {"timeAfterCreate": period_of(after)}, "action": {"type": "Rotate"}}] if after else []
     attributes = {"expiryTime": period_of(ttl)} if ttl else {}

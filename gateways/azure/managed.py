@@ -22,11 +22,11 @@ async def call_key_engine(
     transit mount.
     """
     try:
-        return await vault.ask(operation, f"{vault.places.keys}/{path}", data)
+        return await vault.send(operation, f"{vault.places.keys}/{path}", data)
     except (NotFound, PermissionDenied) as error:
         of_certificate = f"{vault.places.certificates}/managed/{path.replace('versions/', 'keys/', 1)}"
         try:
-            return await vault.ask(operation, of_certificate, data)
+            return await vault.send(operation, of_certificate, data)
         except (NotFound, PermissionDenied):
             raise error from None
 
@@ -37,7 +37,7 @@ async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) ->
     kind: "key" or "secret". new: whether it is being created; then a deleted certificate's name raises AlreadyExists.
     """
     try:
-        await vault.ask(Operation.READ, f"{vault.places.certificates}/managed/keys/{name}/latest")
+        await vault.send(Operation.READ, f"{vault.places.certificates}/managed/keys/{name}/latest")
     except (NotFound, PermissionDenied) as error:
         if new and error.details.get("kind") == "certificate_deleted":
             raise AlreadyExists("a deleted certificate has this name: recover it or purge it") from None
@@ -58,7 +58,7 @@ async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, 
         return vault.page(items, "", _PART)
     data = {"after": vault.after() or None if in_certificates(vault) else None, "limit": room}
     try:
-        response = await vault.ask(Operation.LIST, f"{vault.places.certificates}/managed/certificates", data)
+        response = await vault.send(Operation.LIST, f"{vault.places.certificates}/managed/certificates", data)
     except (NotFound, PermissionDenied):
         return vault.page(items, "")
     names = response["keys"]
@@ -70,7 +70,7 @@ async def versions_of_certificate(vault: Vault, kind: str, name: str) -> AzureRe
     """Return a page of a certificate's versions, as secrets."""
     limit = vault.asked.page_size()
     path, data = f"{vault.places.certificates}/managed/certificates/{name}", {"after": vault.after() or None}
-    response = await vault.ask(Operation.LIST, path, {**data, "limit": limit})
+    response = await vault.send(Operation.LIST, path, {**data, "limit": limit})
     items = [
         _item(vault, kind, response["key_info"][number], response["key_info"][number]["id"])
         for number in response["keys"]

@@ -76,20 +76,20 @@ async def _serve(vault: Vault) -> AzureResponse:
             return await _list(vault, deleted=False)
         case "POST", ["restore"]:
             backup = to_base64(vault.asked.members(Backup).value, "value")
-            response = await vault.ask(Operation.UPDATE, f"{mount}/restore", {"backup": backup})
+            response = await vault.send(Operation.UPDATE, f"{mount}/restore", {"backup": backup})
             return AzureResponse(200, _bundle(vault, response["path"], _current(response)))
         case "PUT", [name]:
             new = vault.asked.members(NewSecret)
             data = {"text": new.value, "details": True, **new.to_parameters()}
-            response = await vault.ask(Operation.UPDATE, f"{mount}/data/{name}", data)
+            response = await vault.send(Operation.UPDATE, f"{mount}/data/{name}", data)
             return AzureResponse(200, {"value": new.value, **_bundle(vault, name, response)})
         case "DELETE", [name]:
-            response = await vault.ask(Operation.DELETE, f"{mount}/metadata/{name}", {"recoverable": True})
+            response = await vault.send(Operation.DELETE, f"{mount}/metadata/{name}", {"recoverable": True})
             if not response:
                 raise _not_found()
             return AzureResponse(200, _deleted(vault, name, response))
         case "POST", [name, "backup"]:
-            response = await vault.ask(Operation.READ, f"{mount}/backup/{name}")
+            response = await vault.send(Operation.READ, f"{mount}/backup/{name}")
             return AzureResponse(200, {"value": from_base64(response["backup"])})
         case "GET", [name, "versions"]:
             return await _versions(vault, name)
@@ -100,7 +100,7 @@ async def _serve(vault: Vault) -> AzureResponse:
                 **vault.asked.members(ChangedSecret).to_parameters(),
                 "version_id": (rest[1] if len(rest) > 1 else ""),
             }
-            response = await vault.ask(Operation.UPDATE, f"{mount}/attributes/{name}", data)
+            response = await vault.send(Operation.UPDATE, f"{mount}/attributes/{name}", data)
             return AzureResponse(200, _bundle(vault, name, response))
         case _:
             raise unsupported_path()
@@ -114,15 +114,15 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
         case "GET", []:
             return await _list(vault, deleted=True)
         case "GET", [name]:
-            metadata = await vault.ask(Operation.READ, f"{mount}/metadata/{name}", {"details": True})
+            metadata = await vault.send(Operation.READ, f"{mount}/metadata/{name}", {"details": True})
             if not metadata["deleted_time"]:
                 raise _not_found()
             return AzureResponse(200, _deleted(vault, name, metadata))
         case "DELETE", [name]:
-            await vault.ask(Operation.UPDATE, f"{mount}/purge/{name}", {"deleted": True})
+            await vault.send(Operation.UPDATE, f"{mount}/purge/{name}", {"deleted": True})
             return AzureResponse(204)
         case "POST", [name, "recover"]:
-            metadata = await vault.ask(Operation.UPDATE, f"{mount}/recover/{name}")
+            metadata = await vault.send(Operation.UPDATE, f"{mount}/recover/{name}")
             return AzureResponse(200, _bundle(vault, name, _current(metadata)))
         case _:
             raise unsupported_path()
@@ -131,7 +131,7 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
 async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
     data = {"details": True, ACCESSED: True, "version_id": version or None}
     try:
-        response = await vault.ask(Operation.READ, f"{vault.places.secrets}/data/{name}", data)
+        response = await vault.send(Operation.READ, f"{vault.places.secrets}/data/{name}", data)
     except (NotFound, PermissionDenied) as error:
         try:
             return await as_secret(vault, name, version)
@@ -145,7 +145,7 @@ async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
 async def _versions(vault: Vault, name: str) -> AzureResponse:
     """Return a page of a secret's versions. The cursor is a version number."""
     try:
-        metadata = await vault.ask(Operation.READ, f"{vault.places.secrets}/metadata/{name}", {"details": True})
+        metadata = await vault.send(Operation.READ, f"{vault.places.secrets}/metadata/{name}", {"details": True})
     except (NotFound, PermissionDenied) as error:
         try:
             return await versions_of_certificate(vault, "secrets", name)

@@ -40,7 +40,7 @@ class Vault:
         self.recovery: dict[str, Any] = {}
         """The mount's recovery settings, from the last response that had them."""
 
-    async def ask(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
+    async def send(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request to core, omitting parameters that are None. Raises as `Core.handle`."""
         parameters = {name: value for name, value in (data or {}).items() if value is not None}
         # In an unversioned mount, these paths would name secrets.
@@ -82,7 +82,7 @@ def is_last(found: int, limit: int) -> bool:
 async def list_or_empty(vault: Vault, path: str, data: dict[str, Any]) -> dict[str, Any]:
     """List a path. Where core raises NotFound, Azure returns an empty list."""
     try:
-        return await vault.ask(Operation.LIST, path, data)
+        return await vault.send(Operation.LIST, path, data)
     except NotFound as error:
         if error.details:  # the mount does not exist
             raise

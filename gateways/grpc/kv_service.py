@@ -50,7 +50,7 @@ class KvService:
         self._read_all = read_all
         self._watches = watches
 
-    async def _ask(self, call: Call, operation: Operation, path: str, data: dict[str, Any] | None = None) -> Response:
+    async def _send(self, call: Call, operation: Operation, path: str, data: dict[str, Any] | None = None) -> Response:
         """Send a request that requires a KV version 2 mount, because the path means something else in other mounts."""
         return await self._handle(request_of(call, operation, path, data, needs=VERSIONED_SECRETS))
 
@@ -75,7 +75,7 @@ class KvService:
                 raise InvalidArgument("cas is not a valid version number", field="cas")
             data["options"] = {"cas": message.cas}
         try:
-            return _require_data(await self._ask(call, operation, path, data))
+            return _require_data(await self._send(call, operation, path, data))
         except InvalidArgument as error:
             if error.field == "options.cas":  # the message calls this field `cas`
                 error.field = "cas"
@@ -121,7 +121,7 @@ class KvService:
         after = decode_page_token(message.page_token)
         if after:
             data["after"] = after
-        response = _require_data(await self._ask(call, Operation.LIST, path, data))
+        response = _require_data(await self._send(call, Operation.LIST, path, data))
         keys: list[str] = response["keys"]
         return pb.ListResponse(keys=keys, next_page_token=encode_page_token(keys[-1]) if response.get("more") else "")
 
@@ -130,27 +130,27 @@ class KvService:
         versions = check_versions(message.versions, empty_ok=True)
         if versions:
             path = _path(message.mount, "delete", message.path)
-            await self._ask(call, Operation.UPDATE, path, {"versions": versions})
+            await self._send(call, Operation.UPDATE, path, {"versions": versions})
         else:
-            await self._ask(call, Operation.DELETE, _path(message.mount, "data", message.path))
+            await self._send(call, Operation.DELETE, _path(message.mount, "data", message.path))
         return pb.DeleteResponse()
 
     @rpc
     async def Undelete(self, message: pb.UndeleteRequest, call: Call) -> pb.UndeleteResponse:
         path = _path(message.mount, "undelete", message.path)
-        await self._ask(call, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
+        await self._send(call, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
         return pb.UndeleteResponse()
 
     @rpc
     async def Destroy(self, message: pb.DestroyRequest, call: Call) -> pb.DestroyResponse:
         path = _path(message.mount, "destroy", message.path)
-        await self._ask(call, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
+        await self._send(call, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
         return pb.DestroyResponse()
 
     @rpc
     async def ReadMetadata(self, message: pb.ReadMetadataRequest, call: Call) -> pb.ReadMetadataResponse:
         path = _path(message.mount, "metadata", message.path)
-        return kv_messages.metadata(_require_data(await self._ask(call, Operation.READ, path)))
+        return kv_messages.metadata(_require_data(await self._send(call, Operation.READ, path)))
 
     @rpc
     async def WriteMetadata(self, message: pb.WriteMetadataRequest, call: Call) -> pb.WriteMetadataResponse:
@@ -162,12 +162,12 @@ class KvService:
         if after.seconds < 0 or after.nanos:
             raise InvalidArgument("delete_version_after must be whole seconds, 0 or more", field="delete_version_after")
         path = _path(message.mount, "metadata", message.path)
-        await self._ask(call, Operation.UPDATE, path, kv_messages.metadata_fields(message))
+        await self._send(call, Operation.UPDATE, path, kv_messages.metadata_fields(message))
         return pb.WriteMetadataResponse()
 
     @rpc
     async def DeleteMetadata(self, message: pb.DeleteMetadataRequest, call: Call) -> pb.DeleteMetadataResponse:
-        await self._ask(call, Operation.DELETE, _path(message.mount, "metadata", message.path))
+        await self._send(call, Operation.DELETE, _path(message.mount, "metadata", message.path))
         return pb.DeleteMetadataResponse()
 
     @streaming_rpc(lasts_s=math.inf, counted=False)

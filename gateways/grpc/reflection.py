@@ -46,9 +46,9 @@ class Reflection:
         self, messages: AsyncIterator[pb.ServerReflectionRequest], call: Call
     ) -> AsyncIterator[pb.ServerReflectionResponse]:
         async for message in messages:
-            yield self._answer(message)
+            yield self._respond(message)
 
-    def _answer(self, message: pb.ServerReflectionRequest) -> pb.ServerReflectionResponse:
+    def _respond(self, message: pb.ServerReflectionRequest) -> pb.ServerReflectionResponse:
         response = pb.ServerReflectionResponse(valid_host=message.host, original_request=message)
         request_kind = message.WhichOneof("message_request")
         try:

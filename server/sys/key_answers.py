@@ -17,7 +17,7 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.core.tokens import TOKEN_CHARS
 
 
-def rekey_answer(status: RekeyStatus) -> Response:
+def rekey_response(status: RekeyStatus) -> Response:
     return Response(
         data={
             "started": bool(status.nonce),
@@ -38,7 +38,7 @@ def rekey_answer(status: RekeyStatus) -> Response:
     )
 
 
-def verified_answer(status: RekeyStatus) -> Response:
+def verification_response(status: RekeyStatus) -> Response:
     """Return the progress of a verification, including the status of its rekey."""
     return Response(
         data={
@@ -48,7 +48,7 @@ def verified_answer(status: RekeyStatus) -> Response:
             "n": status.shares,
             "progress": status.verification_progress,
             "complete": status.complete,
-            "rekey": rekey_answer(status).data,
+            "rekey": rekey_response(status).data,
         },
         warnings=tuple(
             f"{node_id} did not receive the new root key: unseal it with the new keys"
@@ -57,7 +57,7 @@ def verified_answer(status: RekeyStatus) -> Response:
     )
 
 
-def root_answer(status: RootStatus) -> Response:
+def generate_root_response(status: RootStatus) -> Response:
     otp = {"otp": status.otp} if status.otp else {}
     return Response(
         data={
@@ -75,7 +75,7 @@ def root_answer(status: RootStatus) -> Response:
     )
 
 
-def policy_answer(policy: KeyPolicy) -> dict[str, Any]:
+def rotation_policy_fields(policy: KeyPolicy) -> dict[str, Any]:
     """Return the fields of a rotation policy that need no conversion."""
     return {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
 

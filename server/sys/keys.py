@@ -39,10 +39,10 @@ from holdfast.proto.errors import Conflict, InvalidArgument
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.key_answers import (
     moment,
-    policy_answer,
     reencryption_response,
-    rekey_answer,
-    verified_answer,
+    rekey_response,
+    rotation_policy_fields,
+    verification_response,
 )
 from holdfast.server.sys.token_ceremony import GIVEN, NONCE, TokenCeremony
 from holdfast.storage.envelope import ENCRYPTIONS_PER_TERM_MAX
@@ -204,7 +204,7 @@ class KeyPaths:
         kind, keys = next(((kind, keys) for kind, keys in kinds.items() if keys), ("", ()))
         shares, threshold = split_counts(ctx.data["secret_shares"] or len(keys), ctx.data["secret_threshold"])
         recipients = validate_recipients(kind, keys, shares) if kind else None
-        return rekey_answer(
+        return rekey_response(
             await self._rekey.init(
                 shares=shares,
                 threshold=threshold,
@@ -215,11 +215,11 @@ class KeyPaths:
         )
 
     async def _rekey_status(self, ctx: ActionContext) -> Response:
-        return rekey_answer(await self._rekey.status())
+        return rekey_response(await self._rekey.status())
 
     async def _rekey_update(self, ctx: ActionContext) -> Response:
         step = await self._rekey.submit_share(ctx.data["nonce"], ctx.data["key"], deadline=_response_deadline(ctx))
-        return self._new_shares_response(step) if isinstance(step, NewShares) else rekey_answer(step)
+        return self._new_shares_response(step) if isinstance(step, NewShares) else rekey_response(step)
 
     async def _rekey_recover(self, ctx: ActionContext) -> Response:
         root_key = await self._recover(ctx.data["provider"])
@@ -245,10 +245,10 @@ class KeyPaths:
         )
 
     async def _rekey_cancel(self, ctx: ActionContext) -> Response:
-        return rekey_answer(await self._rekey.cancel())
+        return rekey_response(await self._rekey.cancel())
 
     async def _verification(self, ctx: ActionContext) -> Response:
-        return verified_answer(await self._rekey.status())
+        return verification_response(await self._rekey.status())
 
     async def _rekey_verify(self, ctx: ActionContext) -> Response:
         status = await self._rekey.verify(ctx.data["nonce"], ctx.data["key"])
@@ -256,10 +256,10 @@ class KeyPaths:
             self._event("rekey_complete", set_id=status.set_id)
             if status.rotate_root_key:
                 self._event("root_key_rotated", set_id=status.set_id)
-        return verified_answer(status)
+        return verification_response(status)
 
     async def _verification_restart(self, ctx: ActionContext) -> Response:
-        return verified_answer(await self._rekey.restart_verification())
+        return verification_response(await self._rekey.restart_verification())
 
     # --- the keyring
 
@@ -283,14 +283,14 @@ class KeyPaths:
                 "encryptions": await usage.reserved(transaction, term.term),
                 "terms": term.terms,
                 "oldest_term": term.oldest,
-                "policy": {"interval_seconds": policy.interval_s, **policy_answer(policy)},
+                "policy": {"interval_seconds": policy.interval_s, **rotation_policy_fields(policy)},
                 "reencryption": None if progress is None else reencryption_response(progress),
             }
         )
 
     async def _policy(self, ctx: ActionContext) -> Response:
         policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
-        fields = policy_answer(policy)
+        fields = rotation_policy_fields(policy)
         return Response(
             data={
                 "interval": go_duration(policy.interval_s),

@@ -63,7 +63,7 @@ class SealProviderPaths:
         self._calls = calls
         self._wraps = wraps
         self._manager = manager
-        serve_member(calls, HEALTH_CALL, self._answer_health, runtime.on_fatal)
+        serve_member(calls, HEALTH_CALL, self._serve_health, runtime.on_fatal)
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for these paths."""
@@ -103,7 +103,7 @@ class SealProviderPaths:
         stored = await self._wraps.stored()
         members = sorted(peer.member.node_id for peer in self._consensus.status().peers)
         async with asyncio.TaskGroup() as group:
-            queries = [group.create_task(self._ask_health(node_id)) for node_id in members]
+            queries = [group.create_task(self._query_health(node_id)) for node_id in members]
         return Response(
             data={
                 "providers": [_provider(record) for record in stored.providers],
@@ -115,7 +115,7 @@ class SealProviderPaths:
         status = await self._manager.test(_name(ctx))
         return Response(data={"node_id": self._node_id, "provider": provider_health(status, message=True)})
 
-    async def _ask_health(self, node_id: str) -> dict[str, Any]:
+    async def _query_health(self, node_id: str) -> dict[str, Any]:
         statuses, error = tuple(self._manager.statuses), ""
         if node_id != self._node_id:
             try:
@@ -128,7 +128,7 @@ class SealProviderPaths:
         providers = [provider_health(status, message=True) for status in statuses]
         return {"node_id": node_id, "providers": providers, "error": error}
 
-    async def _answer_health(self, caller: str, payload: bytes) -> bytes:
+    async def _serve_health(self, caller: str, payload: bytes) -> bytes:
         return msgspec.msgpack.encode(tuple(self._manager.statuses))
 
 

@@ -13,7 +13,7 @@ from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.gateways.common.limits import SHARE_CHARS_MAX
-from holdfast.server.sys.key_answers import root_answer
+from holdfast.server.sys.key_answers import generate_root_response
 
 SHARE = Text(
     "A key share, as printed by init or rekey.",
@@ -62,16 +62,16 @@ class TokenCeremony:
 
     async def _begin(self, ctx: ActionContext) -> Response:
         recipients = validate_recipients("pgp", [ctx.data["pgp_key"]], 1) if ctx.data["pgp_key"] else None
-        return root_answer(await self._ceremony.init(otp=ctx.data["otp"], recipients=recipients))
+        return generate_root_response(await self._ceremony.init(otp=ctx.data["otp"], recipients=recipients))
 
     async def _status(self, ctx: ActionContext) -> Response:
-        return root_answer(await self._ceremony.status())
+        return generate_root_response(await self._ceremony.status())
 
     async def _cancel(self, ctx: ActionContext) -> Response:
-        return root_answer(await self._ceremony.cancel())
+        return generate_root_response(await self._ceremony.cancel())
 
     async def _submit_share(self, ctx: ActionContext) -> Response:
         status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])
         if status.complete:
             self._generated()
-        return root_answer(status)
+        return generate_root_response(status)

@@ -89,7 +89,7 @@ class MetricsServer:
         self._connections += 1
         try:
             async with asyncio.timeout(HTTP_TIMEOUT_S):
-                response = await self._answer(reader)
+                response = await self._respond(reader)
                 writer.write(_encode(response))
                 await writer.drain()
         except (OSError, TimeoutError, asyncio.IncompleteReadError, asyncio.CancelledError):
@@ -102,7 +102,7 @@ class MetricsServer:
             with contextlib.suppress(OSError, asyncio.CancelledError):
                 await writer.wait_closed()
 
-    async def _answer(self, reader: asyncio.StreamReader) -> _HttpResponse:
+    async def _respond(self, reader: asyncio.StreamReader) -> _HttpResponse:
         if self._connections > HTTP_CONNECTIONS_MAX:
             return _HttpResponse(HTTPStatus.SERVICE_UNAVAILABLE, b"too many connections; try again\n")
         try:

@@ -100,7 +100,7 @@ def completion(shell: str) -> None:
     click.echo(SCRIPTS[shell], nl=False)
 
 
-def answer_shell(command: click.Command, app: App) -> bool:
+def handle_shell_request(command: click.Command, app: App) -> bool:
     """Handle a completion request from a shell script. Return whether this invocation was one."""
     shell = app.environment.get(VARIABLE, "")
     if not shell:
@@ -109,11 +109,11 @@ def answer_shell(command: click.Command, app: App) -> bool:
     timer.daemon = True
     timer.start()
     typed = read_typed(app.environment.get("COMP_LINE", ""), app.environment.get("COMP_WORDBREAKS", BREAKS))
-    print("\n".join(answer(shell, typed, command, app)), flush=True)
+    print("\n".join(completion_lines(shell, typed, command, app)), flush=True)
     return True  # the timer keeps running: closing connections can hang too
 
 
-def answer(shell: str, typed: Typed, command: click.Command, app: App) -> list[str]:
+def completion_lines(shell: str, typed: Typed, command: click.Command, app: App) -> list[str]:
     """Return the output lines for the shell script. Names with control characters are omitted."""
     candidates = completions(typed, command, app)
     if any(item.type in ("file", "dir") for item in candidates):

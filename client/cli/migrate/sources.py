@@ -17,8 +17,8 @@ from holdfast.common.tls import client_context, requests_session
 VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
 
 
-def vault_api(app: App, address: str, told: Callable[[str], None]) -> JsonApi:
-    """Return a client for Vault's API at `address`, or else at VAULT_ADDR. `told` receives progress messages."""
+def vault_api(app: App, address: str, on_progress: Callable[[str], None]) -> JsonApi:
+    """Return a client for Vault's API at `address`, or else at VAULT_ADDR. `on_progress` receives progress messages."""
 
     def getenv(name: str) -> str:
         return (app.environment.get(f"VAULT_{name}") or app.environment.get(f"BAO_{name}") or "").strip()
@@ -36,7 +36,7 @@ def vault_api(app: App, address: str, told: Callable[[str], None]) -> JsonApi:
     if getenv("SKIP_VERIFY").lower() in ("1", "t", "true"):
         app.caution("TLS verification of the source is disabled: a man-in-the-middle can read its secrets.")
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-    return JsonApi(address, headers, tls=tls, told=told)
+    return JsonApi(address, headers, tls=tls, on_progress=on_progress)
 
 
 def aws_client(endpoint: str, region: str, profile: str) -> Any:

@@ -51,7 +51,7 @@ class TransitProvider:
         self._ca_file = ca_file
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        text = self._ask("encrypt", {"plaintext": _base64(key), "associated_data": _base64(binding.aad)}, "ciphertext")
+        text = self._send("encrypt", {"plaintext": _base64(key), "associated_data": _base64(binding.aad)}, "ciphertext")
         if not text.isascii() or not text:
             raise _unexpected_response()
         return text.encode()
@@ -61,13 +61,13 @@ class TransitProvider:
             ciphertext = blob.decode("ascii")
         except UnicodeDecodeError:
             raise ProviderError(Health.WRONG_KEY, "the stored wrapped key is not a transit ciphertext") from None
-        text = self._ask("decrypt", {"ciphertext": ciphertext, "associated_data": _base64(binding.aad)}, "plaintext")
+        text = self._send("decrypt", {"ciphertext": ciphertext, "associated_data": _base64(binding.aad)}, "plaintext")
         try:
             return base64.b64decode(text, validate=True)
         except (binascii.Error, ValueError):
             raise _unexpected_response() from None
 
-    def _ask(self, operation: str, body: dict[str, str], wanted: str) -> str:
+    def _send(self, operation: str, body: dict[str, str], wanted: str) -> str:
         status, answer = self._post(f"/v1/{self._mount}/{operation}/{quote(self._key, safe='')}", body)
         if status != 200:
             raise _error_of(status, operation)

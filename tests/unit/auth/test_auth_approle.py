@@ -350,7 +350,7 @@ async def test_tidying_goes_on_by_itself_past_what_is_in_use(monkeypatch: pytest
     for role in ("web", "ci", "gone"):
         for _ in range(7):
             await secret_id(node, {"ttl": 0 if role == "gone" else 60}, role)
-    monkeypatch.setattr(roles, "DROPPED_AT_ONCE_MAX", 2)
+    monkeypatch.setattr(roles, "DELETED_WITH_ROLE_MAX", 2)
     await node.ask("delete", "auth/approle/role/gone")
     node.time += 61
 

@@ -14,7 +14,7 @@ from support.fake_server import TOKEN, FakeNode, Secret
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.completion import completers
-from holdfast.client.cli.completion.commands import answer, install, read_typed, uninstall
+from holdfast.client.cli.completion.commands import completion_lines, install, read_typed, uninstall
 from holdfast.client.cli.completion.scripts import SCRIPTS
 from holdfast.client.cli.main import cli, run
 
@@ -28,7 +28,7 @@ def completed(node: FakeNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     environment = {"HOLDFAST_ADDR": node.address, "HOLDFAST_CACERT": str(node.ca_file), "HOLDFAST_TOKEN": TOKEN}
 
     def complete(line: str, shell: str = "zsh") -> list[str]:
-        kind, *names = answer(shell, read_typed(line), cli, App(environment=environment, home=tmp_path))
+        kind, *names = completion_lines(shell, read_typed(line), cli, App(environment=environment, home=tmp_path))
         return [name.partition("\t")[0] for name in names] if kind == "names" else [kind]
 
     return complete

@@ -50,7 +50,7 @@ def source() -> Iterator[tuple[JsonApi, Waiting]]:
     waiting = Waiting()
     address = f"http://127.0.0.1:{server.server_address[1]}"
     with JsonApi(
-        address, {"X-Token": "t0p"}, sleep=waiting.sleep, clock=lambda: waiting.now, told=waiting.reasons.append
+        address, {"X-Token": "t0p"}, sleep=waiting.sleep, clock=lambda: waiting.now, on_progress=waiting.reasons.append
     ) as api:
         yield api, waiting
     server.shutdown()

@@ -222,8 +222,8 @@ def test_barriers_wait_for_the_answer_and_then_for_the_state() -> None:
     question = barriers.ask("b", 1.0)
     assert question == 41
     assert barriers.ask("b", 1.0) is None
-    barriers.answer(99, 1)
-    barriers.answer(question, 8)
+    barriers.record_response(99, 1)
+    barriers.record_response(question, 8)
     barriers.applied(7)
     assert results == []
     barriers.applied(8)

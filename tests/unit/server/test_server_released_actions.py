@@ -71,7 +71,7 @@ async def test_a_follower_of_the_release_is_answered_in_its_form() -> None:
     node = await one_node()
     order = released_actions.order(Request(operation=Operation.READ, path="", token=node.token, id="c1"))
     handler = node.port._board.handlers["node-1", "raft.list-peers"]
-    answer = released_actions.answered(ASKED.path, await handler("node-2", order))
+    answer = released_actions.decode_response(ASKED.path, await handler("node-2", order))
     assert answer.data is not None
     assert [server["node_id"] for server in answer.data["config"]["servers"]] == ["node-1"]
     await node.seal.close()
@@ -81,8 +81,8 @@ def test_the_two_forms_are_one_request_and_one_answer() -> None:
     asked = released_actions.ordered(ASKED.path, ORDER, forwarded_by="node-2")
     assert (asked.token, asked.id, asked.timeout_s, asked.forwarded_by) == ("hvs.t", "c1", 5.0, "node-2")
     assert released_actions.order(asked) == ORDER
-    told = released_actions.answered(ASKED.path, MEMBERS)
-    assert released_actions.answered(ASKED.path, released_actions.answer(ASKED.path, told)) == told
+    told = released_actions.decode_response(ASKED.path, MEMBERS)
+    assert released_actions.decode_response(ASKED.path, released_actions.encode_response(ASKED.path, told)) == told
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x80", b"\xc1", b"\x81\xa1a\x01"])
@@ -90,4 +90,4 @@ def test_what_has_another_form_is_refused(payload: bytes) -> None:
     with pytest.raises(InvalidArgument):
         released_actions.ordered(ASKED.path, payload, forwarded_by="node-2")
     with pytest.raises(OutcomeUnknown):
-        released_actions.answered(ASKED.path, payload)
+        released_actions.decode_response(ASKED.path, payload)

@@ -26,11 +26,11 @@ async def signed(build: Callable[[Any], bytes], public: bytes, sign: Callable[[b
     build(_key(key, remember))
     signature = await sign(asked[0])
 
-    def give(data: bytes) -> bytes:
+    def supply_signature(data: bytes) -> bytes:
         assert data == asked[0], "the second build must sign the same data"
         return signature
 
-    return build(_key(key, give))
+    return build(_key(key, supply_signature))
 
 
 def _key(public: Any, sign: Callable[[bytes], bytes]) -> Any:
