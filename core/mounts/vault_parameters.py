@@ -121,7 +121,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "auth/token": (
         Rejected("entity_alias allowed_entity_aliases", "a token can have only the entity of its parent"),
         Rejected("path_suffix", "use a separate role for tokens that are revoked together"),
-        Rejected("lease", "use ttl"),
         Rejected("token", "send the token in the body of a POST request", paths="lookup"),
         Harmless("token", "the path applies to the calling token", paths="lookup-self renew-self"),
     ),
@@ -228,8 +227,8 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "pki": (
         _MANAGED_KEYS,
-        Rejected("key_usage", "a CA's key usage is fixed", accepts=("CertSign,CRLSign",)),
-        Rejected("issuer_ref", "use the issuer/ path or the role to select an issuer", accepts=("default",)),
+        Rejected("key_usage", "set it when the intermediate is signed", paths="*intermediate/*"),
+        Harmless("issuer_ref", "the role selects the issuer, as in Vault", paths="issue/* sign/*"),
         Rejected("revocation_signature_algorithm", "the issuer's key determines how CRLs are signed"),
         Rejected("skid", "the subject key identifier is derived from the key"),
         Rejected("cert_metadata", "certificates are stored without metadata"),

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any
 
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
@@ -12,6 +14,7 @@ from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -27,10 +30,12 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.names import all_names
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
+from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
+from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.store import (
     StoredPolicies,
     encode_policy,
@@ -45,6 +50,9 @@ from holdfast.storage.transaction import Transaction
 
 PATHS_MAX = 256
 """The maximum number of paths in one capabilities request."""
+
+_PROBLEMS_MAX = 10
+"""The maximum number of problems of one kind that are reported for a policy."""
 
 
 _TOKEN: dict[str, Field] = {
@@ -63,8 +71,8 @@ def policy_mounts(policies: StoredPolicies, batch: BatchTokens) -> Sequence[Syst
     """Return the system mounts to add to the router."""
     queries = _CapabilityQueries(policies, batch)
     return [
-        SystemMount("sys/policies/acl/", _Policies(policies), policy_prefix),
-        SystemMount("sys/policy/", _Policies(policies), policy_prefix),  # Vault's older name
+        SystemMount("sys/policies/acl/", _Policies(policies), Scope.shared),
+        SystemMount("sys/policy/", _Policies(policies), Scope.shared),  # Vault's older name
         *map(_single_path_mount, queries.paths()),
     ]
 
@@ -77,7 +85,7 @@ def _single_path_mount(spec: PathSpec) -> SystemMount:
 
 
 class _Policies:
-    """Serves `sys/policies/acl`."""
+    """Serves `sys/policies/acl`. Its view is the namespace's replicated data, which includes the mount table."""
 
     type = "policy"
     help = "ACL policies, which define what tokens may do."
@@ -115,24 +123,44 @@ class _Policies:
         windows = [window for rule in rules if rule.conditions is not None for window in rule.conditions.windows]
         if any(zone_of(window.zone) is None for window in windows):
             raise InvalidArgument("allowed_times contains an unknown time zone", field="policy")
-        view.put(name, encode_policy(text))
-        return Response(warnings=() if rules else ("the policy has no rules, so it allows nothing",))
+        if problem := next(unmatchable_rules(rules, await _mount_accessors(view)), ""):
+            raise InvalidArgument(problem, field="policy")
+        view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
+        if not rules:
+            return Response(warnings=("the policy has no rules, so it allows nothing",))
+        return Response(warnings=tuple(islice(weak_restrictions(rules), _PROBLEMS_MAX)))
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report rules that can never match or that deny less than they appear to."""
+        accessors = await _mount_accessors(view)
+        for name in await all_names(view, POLICY_FOLDER):
+            rules = await self._policies.parse(policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}")) or "")
+            for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
+                yield Finding(name, problem, "correct or remove the rule", invalid=True)
+            for problem in islice(weak_restrictions(rules), _PROBLEMS_MAX):
+                yield Finding(name, problem, "check that the rule denies what you intend")
+            await asyncio.sleep(0)
+
+
+async def _mount_accessors(view: StorageView) -> set[str]:
+    mounts = MountTable.decode(await view.get(MOUNTS_NAME)).mounts
+    return {mount.accessor for mount in mounts.values()}
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    stored = await all_names(view, "")
+    stored = await all_names(view, POLICY_FOLDER)
     names = sorted({*stored, DEFAULT_POLICY, ROOT_POLICY})
     return Response(data={"keys": names, "policies": names})
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
     name = policy_name(ctx.fields["name"].lower())
-    return name in _BUILT_IN or await view.get(name) is not None
+    return name in _BUILT_IN or await view.get(f"{POLICY_FOLDER}/{name}") is not None
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     name = policy_name(ctx.fields["name"].lower())
-    text = "" if name == ROOT_POLICY else policy_text(name, await view.get(name))
+    text = "" if name == ROOT_POLICY else policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}"))
     if text is None:
         raise NotFound("no such policy: see sys/policies/acl")
     return Response(data={"name": name, "policy": text, "rules": text})
@@ -142,8 +170,8 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     name = policy_name(ctx.fields["name"].lower())
     if name in _BUILT_IN:
         raise InvalidArgument(f"the policy {name} cannot be deleted", field="name")
-    if await view.get(name) is not None:
-        view.delete(name)
+    if await view.get(f"{POLICY_FOLDER}/{name}") is not None:
+        view.delete(f"{POLICY_FOLDER}/{name}")
     return Response()
 
 

@@ -11,6 +11,10 @@ WRAPPING_POLICY = "response-wrapping"
 """The policy of wrapping tokens. It cannot be changed or deleted."""
 
 
+POLICY_FOLDER = "policy"
+"""The folder of a namespace's policies, below `Scope.shared()`."""
+
+
 def policy_prefix(scope: Scope) -> str:
     """Return the storage prefix of a namespace's policies."""
-    return scope.shared("policy")
+    return scope.shared(POLICY_FOLDER)

@@ -42,6 +42,7 @@ from holdfast.storage.transaction import Transaction
 CREATE_FIELDS: Mapping[str, Field] = {
     "policies": Policies("Policies to attach to the token. Defaults to the policies of the calling token."),
     "ttl": Duration("Initial TTL of the token.", default=0),
+    "lease": Duration("Deprecated name for ttl.", default=0, deprecated="ttl"),
     "explicit_max_ttl": Duration("Hard limit on the token's lifetime, regardless of renewals.", default=0),
     "period": Duration(
         "Make the token periodic: each renewal resets its TTL to this value, with no maximum TTL. Requires sudo.",
@@ -166,7 +167,8 @@ def _entry(
         uses = smaller(uses, role.token_num_uses)
         bound = role.token_bound_cidrs or bound
     policies = _policies(ctx, parent, role)
-    ttl_s, warnings = _ttl(data["ttl"], period_s, explicit_s, ctx.longest_ttl_s, root=ROOT_POLICY in policies)
+    requested_s = data["ttl"] or data["lease"]
+    ttl_s, warnings = _ttl(requested_s, period_s, explicit_s, ctx.longest_ttl_s, root=ROOT_POLICY in policies)
     if ROOT_POLICY in policies and parent.entry.ttl_s and not ttl_s:
         raise InvalidArgument("an expiring token cannot create a non-expiring root token: specify a ttl", field="ttl")
     type_ = _type(ctx, role)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Text,
     TokenType,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.times import rfc3339
@@ -35,7 +36,7 @@ from holdfast.core.tokens.access_keys import create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
-from holdfast.core.tokens.roles import apply_role_limits, role_paths
+from holdfast.core.tokens.roles import apply_role_limits, diagnose_roles, role_paths
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unauthenticated
@@ -111,6 +112,10 @@ class TokenEngine:
     def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine] | None = None) -> None:
         self._batch = batch
         self._methods = methods or {}
+
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report invalid token roles."""
+        return diagnose_roles(view)
 
     def paths(self) -> Sequence[PathSpec]:
         create = OperationSpec(

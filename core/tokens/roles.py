@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import fnmatch
 import re
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
 import msgspec
@@ -20,6 +20,7 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
+from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
@@ -93,7 +94,8 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
 
     def forbids(self, policy: str) -> bool:
         """Return whether the role disallows a policy."""
-        return policy in self.disallowed_policies or _matches_glob(policy, self.disallowed_policies_glob)
+        # An older release may have stored a pattern in disallowed_policies. It fails closed.
+        return _matches_glob(policy, (*self.disallowed_policies, *self.disallowed_policies_glob))
 
     def allows(self, policy: str) -> bool:
         """Return whether the role allows a requested policy."""
@@ -172,9 +174,23 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["role"]
-    role = await load(view, name) or TokenRole()
-    view.put(f"role/{name}", msgspec.msgpack.encode(msgspec.structs.replace(role, **_changes_from(ctx.data))))
+    role = msgspec.structs.replace(await load(view, name) or TokenRole(), **_changes_from(ctx.data))
+    _validate(role)
+    view.put(f"role/{name}", msgspec.msgpack.encode(role))
     return Response()
+
+
+def _validate(role: TokenRole) -> None:
+    for name in ("allowed_policies", "disallowed_policies"):
+        if any("*" in policy for policy in getattr(role, name)):
+            raise InvalidArgument(f'"*" is not a wildcard in {name}: use {name}_glob for patterns', field=name)
+
+
+async def diagnose_roles(view: StorageView) -> AsyncIterator[Finding]:
+    """Report the token roles that a write would reject."""
+    async for name, role in stored_records(view, "role", TokenRole):
+        for finding in revalidate(f"roles/{name}", _validate, role):
+            yield finding
 
 
 def _changes_from(data: Mapping[str, Any]) -> dict[str, Any]:

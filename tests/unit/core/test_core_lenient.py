@@ -93,3 +93,9 @@ async def test_a_rejected_parameter_is_rejected_in_a_namespace_and_from_a_cached
         with pytest.raises(InvalidArgument, match="does not support password_hash") as caught:
             await lenient(node, "update", "team/auth/people/users/amy", {"password_hash": "amy"})
         assert "amy" not in str(caught.value)
+
+
+async def test_lease_is_the_deprecated_name_of_a_tokens_ttl() -> None:
+    node = await CoreNode().bootstrap()
+    for data, ttl_s in (({"lease": "1h"}, 3600), ({"lease": "1h", "ttl": "1m"}, 60)):
+        assert (await node.auth("auth/token/create", {"policies": "default", **data}))["lease_duration"] == ttl_s

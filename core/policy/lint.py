@@ -1,0 +1,54 @@
+"""Finds policy rules that can never match, or that probably do not restrict what their author meant.
+
+These checks are separate from parsing, because a stored policy must load even if a write would now reject it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Sequence
+
+from holdfast.core.policy.rules import Capability, Rule
+from holdfast.core.policy.templates import Directive
+from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.paths import check_name
+
+
+def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Iterator[str]:
+    """Yield a message for each rule that matches no request. accessors: those of the namespace's mounts."""
+    for rule in rules:
+        if not _is_possible_path(rule.pattern if rule.template is None else rule.template.shape):
+            yield (
+                f'line {rule.line}: the path can never match, because it has an empty or overlong segment, ".", ".."'
+                " or a control character"
+            )
+        elif rule.template is not None and any(
+            isinstance(part, Directive) and part.kind == "aliases" and part.of not in accessors
+            for part in rule.template.parts
+        ):
+            yield (
+                f"line {rule.line}: the template can never match, because no auth method of this namespace has its"
+                " mount accessor: use an accessor from `holdfast auth list`"
+            )
+
+
+def weak_restrictions(rules: Sequence[Rule]) -> Iterator[str]:
+    """Yield a message for each valid rule that denies less than it appears to."""
+    for rule in rules:
+        if rule.template is not None and Capability.DENY in rule.capabilities:
+            yield f"line {rule.line}: a templated deny rule denies nothing to a token for which it cannot be resolved"
+        values = (value for denied in rule.denied.values() for value in denied if isinstance(value, str))
+        if any(value == "*" or "*" in value[1:-1] for value in values):
+            yield (
+                f'line {rule.line}: in denied_parameters, a lone "*" or one inside a value is not a wildcard: use [] to'
+                " deny every value"
+            )
+
+
+def _is_possible_path(pattern: str) -> bool:
+    *folders, last = pattern.split("/")
+    try:
+        for segment in (*folders, last or "list"):  # a list path ends in "/"
+            check_name(segment)
+    except InvalidArgument:
+        return False
+    return True

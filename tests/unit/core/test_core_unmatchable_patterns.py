@@ -1,0 +1,90 @@
+"""A policy rule or token role pattern that can never match is rejected when it is written, and reported if stored."""
+
+import msgspec
+import pytest
+from support.core_node import CoreNode
+from support.stored_state import findings, store
+
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.policy.names import policy_prefix
+from holdfast.core.policy.store import encode_policy
+from holdfast.core.tokens import tokens_prefix
+from holdfast.core.tokens.roles import TokenRole
+from holdfast.proto.errors import InvalidArgument, PermissionDenied
+
+POLICY = 'path "cubbyhole/*" { capabilities = ["list"] }\npath "%s" { capabilities = ["%s"] }'
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "secret//data/*",
+        "//secret/*",
+        "secret/data/../admin",
+        "secret/./*",
+        r"secret/data/a\tb",
+        "secret/data/{{identity.entity.id}}//*",
+        "secret/data/{{identity.entity.aliases.userpass.name}}",
+        "secret/data/{{identity.entity.aliases.auth_userpass_00000000.name}}",
+    ],
+)
+async def test_a_rule_that_can_never_match_is_rejected_but_still_loads(path: str) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/auth/userpass")
+    with pytest.raises(InvalidArgument, match=r"line 2: .* can never match"):
+        await node.ask("update", "sys/policies/acl/old", {"policy": POLICY % (path, "read")})
+    await store(node, f"{policy_prefix(ROOT)}/old", encode_policy(POLICY % (path, "read")))
+    token = await node.token_by("auth/token/create", {"policies": "old", "no_default_policy": True})
+    assert (await node.ask("update", "sys/capabilities", {"token": token, "paths": "cubbyhole/"}))["capabilities"] == [
+        "list"
+    ]
+    assert await findings(node) == [("sys/policies/acl/old", "fail")]
+
+
+@pytest.mark.parametrize("path", ["*", "/secret/*", "secret/metadata/", "secret/+/.*", "secret/..*", "+/data/a b"])
+async def test_a_rule_that_can_match_is_accepted(path: str) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/policies/acl/new", {"policy": POLICY % (path, "read")})
+    assert await findings(node) == []
+
+
+async def test_an_accessor_must_belong_to_the_policys_namespace() -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/auth/userpass")
+    accessor = (await node.ask("read", "team/sys/auth/userpass"))["accessor"]
+    policy = {"policy": POLICY % (f"secret/data/{{{{identity.entity.aliases.{accessor}.name}}}}", "read")}
+    with pytest.raises(InvalidArgument, match="mount accessor"):
+        await node.ask("update", "sys/policies/acl/own", policy)
+    await node.ask("update", "team/sys/policies/acl/own", policy)
+    assert await findings(node) == []
+    await node.ask("delete", "team/sys/auth/userpass")
+    assert await findings(node) == [("team/sys/policies/acl/own", "fail")]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        POLICY % ("secret/data/{{identity.entity.name}}", "deny"),
+        'path "a" { capabilities = ["update"], denied_parameters = { "b" = ["*"] } }',
+        'path "a" { capabilities = ["update"], denied_parameters = { "b" = ["c*d"] } }',
+    ],
+)
+async def test_a_rule_that_denies_less_than_it_appears_to_causes_a_warning(text: str) -> None:
+    node = await CoreNode().bootstrap()
+    assert (await node.core.handle(node.request("update", "sys/policies/acl/weak", {"policy": text}))).warnings
+    assert await findings(node) == [("sys/policies/acl/weak", "warn")]
+
+
+async def test_a_glob_in_disallowed_policies_is_rejected_and_a_stored_one_denies() -> None:
+    node = await CoreNode().bootstrap()
+    for name in ("allowed_policies", "disallowed_policies"):
+        with pytest.raises(InvalidArgument, match=f"use {name}_glob"):
+            await node.ask("update", "auth/token/roles/ci", {name: "admin-*"})
+    await store(
+        node, f"{tokens_prefix(ROOT)}/role/ci", msgspec.msgpack.encode(TokenRole(disallowed_policies=("admin-*",)))
+    )
+    await node.auth("auth/token/create/ci", {"policies": "web"})
+    with pytest.raises(PermissionDenied):
+        await node.auth("auth/token/create/ci", {"policies": "admin-db"})
+    assert await findings(node) == [("auth/token/roles/ci", "fail")]
