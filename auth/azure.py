@@ -87,6 +87,9 @@ _LOGIN: Mapping[str, Field] = {
 }
 
 
+_TENANT = ":tenant"
+"""The key of `Login.known` that records the tenant."""
+
 _GROUPS = ":groups"
 """The key of `Login.known` that records which of the role's bound groups the identity was in."""
 
@@ -138,6 +141,9 @@ class AzureMethod:
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
+        config = await _SETTINGS.find(view)
+        if config is None or metadata.get(_TENANT, config.tenant_id.lower()) != config.tenant_id.lower():
+            return None
         return await _ROLES.login_now(metadata, view, _check)
 
 
@@ -155,13 +161,18 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the tid or iss claim names another tenant")
     groups = claims.groups(wanted, jwt_claims) or ()
     metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
-    known = {_GROUPS: " ".join(group for group in groups if group.lower() in _lower(role.bound_group_ids))}
+    known = {
+        _TENANT: tenant,
+        _GROUPS: " ".join(group for group in groups if group.lower() in _lower(role.bound_group_ids)),
+    }
     if role.bound_locations:
         metadata["location"] = await _located(ctx, view, config, metadata)
     _check(role, metadata | known)
-    who = claims.user(wanted, jwt_claims)
-    login = role.params.login(who, display_name=who, metadata=metadata, known=known)
-    return msgspec.structs.replace(login, groups=groups)
+    # sub can differ between the applications of one principal, and was the alias in earlier releases.
+    subject = claims.user(wanted, jwt_claims)
+    alias = metadata["oid"] or subject
+    login = role.params.login(alias, display_name=subject, metadata=metadata, known=known)
+    return msgspec.structs.replace(login, groups=groups, other_aliases=() if alias == subject else (subject,))
 
 
 def _resource(claims: Mapping[str, Any]) -> Mapping[str, str]:

@@ -41,6 +41,8 @@ PAGES_MAX = 10
 
 _REFUSED = "the GitHub token is invalid, or its owner is not a member of the organization"
 _WHO = "GitHub"
+_ACCOUNT_ID = ":account_id"
+"""The key of `Login.known` that records the account's number."""
 _VALUE: Mapping[str, Field] = {"value": Policies("Policies to attach to tokens.")}
 
 _CONFIG: Mapping[str, Field] = {
@@ -115,6 +117,8 @@ class GithubMethod:
         seen = await load(view, f"seen/{name.lower()}") if name else None
         if config is None or seen is None or metadata.get("org") != config.organization:
             return None
+        if _ACCOUNT_ID in metadata and await view.get(f"ids/{name.lower()}") != metadata[_ACCOUNT_ID].encode():
+            return None  # the name, and the teams recorded under it, now belong to another account
         return await _login_of(view, config, Member(name, seen.groups))
 
 
@@ -130,7 +134,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if await load(view, path) != seen:
         view.put(path, msgspec.msgpack.encode(seen))
     login = await _login_of(view, config, membership)
-    return msgspec.structs.replace(login, other_aliases=await _record_name(view, membership))
+    previous_names = await _record_name(view, membership)
+    return msgspec.structs.replace(login, other_aliases=previous_names, known={_ACCOUNT_ID: str(membership.id)})
 
 
 async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
@@ -153,7 +158,7 @@ async def _login_of(view: StorageView, config: Config, found: Member) -> Login:
         *(policy for mapping in own if mapping is not None for policy in mapping.policies),
     }
     said = {"username": found.login, "org": config.organization}
-    login = config.params.login(found.login, display_name=found.login, metadata=said)
+    login = config.params.login(found.login, display_name=found.login, metadata=said, case_insensitive=True)
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=found.teams)
 
 

@@ -137,7 +137,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _login_of(view: StorageView, config: Config, name: str) -> Login:
     own = await load(view, f"users/{name}")
     policies = {*config.params.token_policies, *(config.unregistered if own is None else own.policies)}
-    login = config.params.login(name, display_name=name, metadata={"username": name})
+    login = config.params.login(name, display_name=name, metadata={"username": name}, case_insensitive=True)
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)))
 
 

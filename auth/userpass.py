@@ -129,7 +129,7 @@ class UserpassMethod:
 
 
 def _login_of(user: _User, name: str) -> Login:
-    return user.params.login(name, display_name=name, metadata={"username": name})
+    return user.params.login(name, display_name=name, metadata={"username": name}, case_insensitive=True)
 
 
 class _Users(Records[_User]):

@@ -150,6 +150,17 @@ class TokenType(enum.StrEnum):
     BATCH = "batch"
 
 
+class SingleUse(msgspec.Struct, frozen=True):
+    """Identifies a pending login. key: an unguessable value. expires: when its auth method stops accepting it (Unix
+    time)."""
+
+    key: str
+    expires: int
+
+    def __repr__(self) -> str:
+        return "<SingleUse>"
+
+
 class Login(msgspec.Struct, frozen=True, kw_only=True):
     """The token that an auth method requests for an authenticated client. Durations are in seconds; 0 means unset.
 
@@ -157,6 +168,9 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     other_aliases: other names of the same person, preferred first, that may have an entity here. If `alias` has no
         entity, it is added to the first of those entities. The others stay separate, but their disabled state and their
         MFA requirements apply to the login.
+    case_insensitive: whether spellings of `alias` that differ in ASCII letter case are the same person. The login then
+        uses the spelling that already has an entity, and further spellings count as `other_aliases`.
+    single_use: set if the core must reject a second completion of this login.
     display_name: a human-readable name, which the core prefixes with the mount path.
     metadata: shown in token lookups and in the audit log.
     alias_metadata: the metadata to store on the entity alias; None for all of `metadata`.
@@ -174,6 +188,8 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
 
     alias: str
     other_aliases: tuple[str, ...] = ()
+    case_insensitive: bool = False
+    single_use: SingleUse | None = None
     groups: tuple[str, ...] | None = None
     policies: tuple[str, ...] = ()
     display_name: str = ""

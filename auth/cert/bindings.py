@@ -135,7 +135,7 @@ def chain_to(
     try:
         if is_authority(trusted[0]):
             return _verify_chain(trusted, presented, now)
-        above = [candidate for candidate in (*trusted[1:], *presented.others) if candidate.subject == own.issuer]
+        above = [candidate for candidate in (*trusted[1:], *presented.others) if _has_signed(candidate, own)]
     except verification.VerificationError:
         why = (
             "the certificate has expired or is not valid yet"

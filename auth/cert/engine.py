@@ -183,7 +183,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         said = bindings.metadata(role, name, presented)
         kept = (await _SETTINGS.load(view)).enable_identity_alias_metadata
         return role.params.login(
-            presented.name, display_name=role.display_name or name, metadata=said, alias_metadata=said if kept else {}
+            presented.name,
+            display_name=role.display_name or name,
+            metadata=said,
+            alias_metadata=said if kept else {},
+            case_insensitive="/" not in presented.name,  # the path of a URI, such as a SPIFFE ID, is case-sensitive
         )
     raise LoginRejected(problem)
 
@@ -194,8 +198,9 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: 
     check_network(ctx, role.params)
     bindings.check(role, presented)
     anchors = bindings.read(role.certificate, "certificate")
-    chain = tuple(bindings.chain_to(anchors, presented, ctx.now))
-    await lists.check(view, bindings.complete_chain(chain, (*anchors, *presented.others)), ctx.now)
+    verified = bindings.chain_to(anchors, presented, ctx.now)
+    chain = tuple(bindings.complete_chain(verified, (*anchors, *presented.others)))
+    await lists.check(view, chain, ctx.now)
     if role.ocsp_enabled:
         if len(chain) < 2:
             raise LoginRejected("OCSP needs the certificate's CA: add it to the role's certificate")

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from itertools import pairwise
 
 import msgspec
 from cryptography import x509
@@ -34,6 +35,10 @@ _WHO_ANSWERS = "the OCSP server"
 
 class Revoked(LoginRejected):
     """A certificate is revoked, or its status cannot be determined. No other role is tried."""
+
+
+class _Unreachable(Unavailable):
+    """An OCSP server returned no response at all."""
 
 
 class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,22 +156,32 @@ def check_ocsp(
     every_server: bool,  # noqa: FBT001
     now: datetime,
 ) -> str:
-    """Check the chain's first certificate with OCSP. Returns the reason to reject it, or "". Blocks.
+    """Check a certificate chain with OCSP. Returns the reason to reject it, or "". Blocks.
+
+    The first certificate must be reported as good. An intermediate CA must only not be reported as revoked, because the
+    role's servers often do not serve its issuer.
 
     trusted: responders besides the CA. every_server: whether all servers must report the certificate as good.
     """
-    problem, good = "no OCSP server is configured", 0
-    for server in servers:
-        try:
-            if not _is_good(chain[0], chain[1], server, trusted, now):
-                return "an OCSP server reports that the certificate was revoked"
-        except Unavailable as error:
-            problem = error.message
-            continue
-        good += 1
-        if not every_server:
-            return ""
-    return "" if fail_open or good == len(servers) > 0 else problem
+    unreachable: set[str] = set()
+    for certificate, issuer in pairwise(chain):
+        is_leaf, problem, good = certificate is chain[0], "no OCSP server is configured", 0
+        for server in [url for url in servers if url not in unreachable]:
+            try:
+                if not _is_good(certificate, issuer, server, trusted, now):
+                    what = "the certificate" if is_leaf else "a CA certificate in the chain"
+                    return f"an OCSP server reports that {what} was revoked"
+            except Unavailable as error:
+                problem = error.message
+                if isinstance(error, _Unreachable):  # wait for each server's timeout at most once
+                    unreachable.add(server)
+                continue
+            good += 1
+            if not every_server:
+                break
+        if is_leaf and not fail_open and good < (len(servers) if every_server and servers else 1):
+            return problem
+    return ""
 
 
 def _is_good(
@@ -179,7 +194,11 @@ def _is_good(
     """Return whether an OCSP server reports the certificate as good. Raises Unavailable without a valid response."""
     ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
     headers = (("Content-Type", "application/ocsp-request"),)
-    encoded = fetch(_WHO_ANSWERS, server, "", ocsp_request.public_bytes(Encoding.DER), headers) or b""
+    try:  # some responders, such as Vault's, send an error for another CA's certificate with a 4xx status
+        body = ocsp_request.public_bytes(Encoding.DER)
+        encoded = fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True) or b""
+    except Unavailable as error:
+        raise _Unreachable(error.message) from None
     try:
         response = ocsp.load_der_ocsp_response(encoded)
         if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
@@ -193,13 +212,17 @@ def _is_good(
             )
             if single_response.issuer_key_hash != about.issuer_key_hash:  # serial numbers are unique only per CA
                 continue
+            status = single_response.certificate_status
+            on_hold = single_response.revocation_reason is x509.ReasonFlags.certificate_hold
+            if status is ocsp.OCSPCertStatus.REVOKED and not on_hold:
+                return False  # revocation is permanent, so even an old response proves it
             ends = single_response.next_update_utc or single_response.this_update_utc + FRESH
             if not single_response.this_update_utc - SKEW <= now <= ends + SKEW:
                 raise Unavailable(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
-            if single_response.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
+            if status is ocsp.OCSPCertStatus.UNKNOWN:
                 raise Unavailable(f"{_WHO_ANSWERS} does not know the certificate")
-            return single_response.certificate_status is ocsp.OCSPCertStatus.GOOD
-    except (ValueError, UnsupportedAlgorithm):
+            return status is ocsp.OCSPCertStatus.GOOD
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
         raise Unavailable(f"the response of {_WHO_ANSWERS} is malformed") from None
     raise Unavailable(f"the response of {_WHO_ANSWERS} does not cover the certificate")
 
@@ -218,13 +241,14 @@ def _check_signature(
     raise Unavailable(f"the response of {_WHO_ANSWERS} is not signed by the CA or an authorized responder")
 
 
-def _is_authorized_responder(one: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:
+def _is_authorized_responder(responder: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:
     try:
-        usage = one.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-        one.verify_directly_issued_by(issuer)
+        responder.verify_directly_issued_by(issuer)  # first, so that only the CA's own extensions are parsed
+        usage = responder.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except (x509.ExtensionNotFound, ValueError, TypeError, InvalidSignature):
         return False
-    return ExtendedKeyUsageOID.OCSP_SIGNING in usage and one.not_valid_before_utc <= now <= one.not_valid_after_utc
+    is_current = responder.not_valid_before_utc <= now <= responder.not_valid_after_utc
+    return is_current and ExtendedKeyUsageOID.OCSP_SIGNING in usage
 
 
 def _verify(key: object, response: ocsp.OCSPResponse) -> None:

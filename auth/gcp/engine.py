@@ -6,6 +6,7 @@ requires them (`instances.py`).
 config           the API endpoints, credentials and alias settings
 google           Google's fetched JWKS
 accounts/<id>    a service account's fetched JWKS
+ids/<email>      a service account's unique ID, learned from a JWT that Google signed
 roles/<name>     the accepted accounts or instances, and the token parameters
 """
 
@@ -162,8 +163,27 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if role.type == "gce":
         alias = role.role_id if config.gce_alias == "role_id" else metadata["instance_id"]
         return role.params.login(alias, display_name=metadata["instance_name"], metadata=metadata)
-    alias = role.role_id if config.iam_alias == "role_id" else metadata["service_account_id"]
-    return role.params.login(alias, display_name=metadata["service_account_email"] or alias, metadata=metadata)
+    email = metadata["service_account_email"]
+    alias = role.role_id if config.iam_alias == "role_id" else await _unique_id(view, metadata)
+    login = role.params.login(alias, display_name=email or alias, metadata=metadata)
+    return msgspec.structs.replace(login, other_aliases=() if alias in (role.role_id, email) or not email else (email,))
+
+
+async def _unique_id(view: StorageView, metadata: Mapping[str, str]) -> str:
+    """Return a service account's unique ID, or its email address while the ID is unknown.
+
+    A self-signed JWT has only one of the two. A JWT that Google signed has both, so their link is recorded.
+    """
+    account, email = metadata["service_account_id"], metadata["service_account_email"]
+    if not email:
+        return account
+    path = f"ids/{quote(email, safe='@')}"
+    recorded = (await view.get(path) or b"").decode()
+    if account == email:
+        return recorded or email
+    if recorded != account:
+        view.put(path, account.encode())
+    return account
 
 
 async def _verify_claims(

@@ -1,7 +1,7 @@
 """Browser logins: the OIDC authorization code flow with PKCE.
 
 A pending login is carried in the `state` parameter, encrypted with a key of the mount. Abandoned logins therefore leave
-nothing in storage, and any node can start or complete a login.
+nothing in storage, and any node can start or complete a login. The core records completed logins (`Login.single_use`).
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     if not (config.client_id and config.discovery_url):
         raise InvalidArgument("the auth method is not configured for OIDC logins: write oidc_client_id to its config")
     wanted = ctx.data["redirect_uri"]
-    if role is None or role.role_type != "oidc" or not any(_same(wanted, uri) for uri in role.allowed_redirect_uris):
+    if role is None or role.role_type != "oidc" or not allows_redirect(role, wanted):
         raise InvalidArgument(
             "the role does not exist, is not an OIDC role, or does not allow this redirect_uri", field="role"
         )
@@ -95,6 +95,11 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     }
     url = check_url(str(discovery.get("authorization_endpoint", "")), "oidc_discovery_url")
     return f"{url}{'&' if split(url, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
+
+
+def allows_redirect(role: Role, uri: str) -> bool:
+    """Return whether a role allows a redirect URI. Raises InvalidArgument if the URI is malformed."""
+    return any(_same(uri, allowed) for allowed in role.allowed_redirect_uris)
 
 
 def scopes(role: Role) -> str:

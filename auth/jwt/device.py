@@ -56,8 +56,8 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     return {"auth_url": url, "user_code": presented[1], "poll_interval": str(every_s), "state": sealed}
 
 
-async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[str, str]:
-    """Poll the provider and return the role name and the ID token.
+async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[State, str]:
+    """Poll the provider and return the pending login and the ID token.
 
     Raises FailedPrecondition while authorization is pending, Refused or Unavailable.
     """
@@ -70,7 +70,7 @@ async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config)
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
     if not isinstance(response.get("id_token"), str):
         raise LoginRejected("the provider denied the login, or the device code has expired")
-    return state.role, response["id_token"]
+    return state, response["id_token"]
 
 
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:

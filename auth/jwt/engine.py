@@ -35,6 +35,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SingleUse,
     StorageView,
     Text,
     Texts,
@@ -47,6 +48,9 @@ _PEM_BYTES_MAX = 64 * 1024
 
 _SAID = ":said"
 """The key of `Login.known` that records the login's `claims.Said`, as JSON."""
+
+_CASE_INSENSITIVE_CLAIMS = ("email", "mail", "preferred_username", "unique_name", "upn", "username")
+"""User claims that providers compare case-insensitively. Others, such as sub, are opaque and case-sensitive."""
 
 CONFIG: Mapping[str, Field] = {
     "jwks_url": Text("URL of the issuer's JWKS (RFC 7517). Set exactly one key source."),
@@ -188,7 +192,10 @@ class JwtMethod:
 
         def check(role: Role, known: Mapping[str, str]) -> None:
             if _SAID in known:
-                claims.check_bound(_with_default_audience(role, config), json.loads(known[_SAID]), config.bound_issuer)
+                recorded = json.loads(known[_SAID])
+                claims.check_bound(_with_default_audience(role, config), recorded, config.bound_issuer)
+                if role.role_type == "oidc":
+                    _check_issuer(config, "".join(recorded["iss"]))
 
         return await _ROLES.login_now(metadata, view, check)
 
@@ -217,30 +224,42 @@ async def _begin(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _poll(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
-    name, token = await device.poll_for_token(ctx, view, config)
-    return await _returned(ctx, view, config, name, token, nonce=None)
+    return await _complete(ctx, view, config, *await device.poll_for_token(ctx, view, config))
 
 
 async def _return(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
     state = browser.opened(ctx, config, browser.State)
-    token = await browser.exchange_code(ctx, view, config, state)
-    return await _returned(ctx, view, config, state.role, token, nonce=state.nonce)
+    return await _complete(ctx, view, config, state, await browser.exchange_code(ctx, view, config, state))
 
 
-async def _returned(
-    ctx: HandlerContext, view: StorageView, config: Config, name: str, token: str, *, nonce: str | None
+async def _complete(
+    ctx: HandlerContext, view: StorageView, config: Config, state: browser.State | device.State, token: str
 ) -> Login:
-    """Validate an ID token and return the login. nonce: the expected nonce claim, or None in the device flow."""
-    role = await _ROLES.load(view, name)
+    """Validate the ID token of a pending login (OIDC Core 1.0, 3.1.3.7) against the current role."""
+    role = await _ROLES.load(view, state.role)
     if role is None or role.role_type != "oidc":
         raise LoginRejected("the OIDC role no longer exists")
-    claims = await _verify_claims(ctx, view, config, token)
-    if str(claims.get("iss", "")).rstrip("/") != config.discovery_url.rstrip("/"):
-        raise LoginRejected("the iss claim does not match oidc_discovery_url")
-    if nonce is not None and claims.get("nonce") != nonce:
+    if isinstance(state, browser.State) and not browser.allows_redirect(role, state.redirect_uri):
+        raise LoginRejected("the role no longer allows the redirect_uri of this login")
+    if isinstance(state, device.State) and role.callback_mode != "device":
+        raise LoginRejected("the role no longer allows the device flow")
+    id_claims = await _verify_claims(ctx, view, config, token)
+    _check_issuer(config, str(id_claims.get("iss", "")))
+    audiences = id_claims.get("aud")
+    if config.client_id not in (audiences if isinstance(audiences, list) else [audiences]):
+        raise LoginRejected("the aud claim does not contain oidc_client_id")
+    if id_claims.get("azp", config.client_id) != config.client_id:
+        raise LoginRejected("the azp claim names another client")
+    if isinstance(state, browser.State) and id_claims.get("nonce") != state.nonce:
         raise LoginRejected("the nonce claim does not match")
-    return _login_of(ctx, role, name, config, claims)
+    proof = SingleUse(state.verifier if isinstance(state, browser.State) else state.code, state.expires)
+    return msgspec.structs.replace(_login_of(ctx, role, state.role, config, id_claims), single_use=proof)
+
+
+def _check_issuer(config: Config, issuer: str) -> None:
+    if issuer.rstrip("/") != config.discovery_url.rstrip("/"):
+        raise LoginRejected("the iss claim does not match oidc_discovery_url")
 
 
 async def _explain(ctx: HandlerContext, view: StorageView) -> Response:
@@ -287,7 +306,8 @@ def _login_of(ctx: HandlerContext, role: Role, name: str, config: Config, said: 
     check_network(ctx, role.params)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}
     login = role.params.login(who, display_name=who, metadata=metadata, known={_SAID: json.dumps(fitting)})
-    return msgspec.structs.replace(login, groups=claims.groups(role, said))
+    case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
+    return msgspec.structs.replace(login, groups=claims.groups(role, said), case_insensitive=case_insensitive)
 
 
 def _config_response(config: Config) -> dict[str, Any]:

@@ -5,6 +5,7 @@ entity-name/<lowercase name>         the entity's ID
 moved/<id>                           the ID of the entity that this one was merged into
 alias/<id>                           the ID of the alias's entity
 alias-of/<accessor>/<hash of name>   the ID of the alias's entity; a login reads this and the entity
+alias-case/<accessor>/<hash>/<hash>  an alias name with upper-case letters, below the hash of its lower-case form
 group/<id>                           the group, with its alias, member groups and parent groups
 group-name/<lowercase name>          the group's ID
 group-alias/<id>                     the ID of the alias's group
@@ -20,6 +21,7 @@ only in case cannot coexist.
 from __future__ import annotations
 
 import hashlib
+import string
 from collections.abc import AsyncGenerator, Callable, Sequence
 from typing import TypeVar
 from uuid import UUID
@@ -30,6 +32,9 @@ from holdfast.core.plugin.names import all_names, scan
 from holdfast.proto.errors import AlreadyExists, Corruption
 
 N = TypeVar("N", Entity, Group)
+
+_ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+"""Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K."""
 
 
 class Directory:
@@ -64,6 +69,20 @@ class Directory:
         entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity))
         return entity and _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
 
+    async def spellings_of_alias(self, accessor: str, name: str) -> list[str]:
+        """Return the mount's alias names that equal `name` except for ASCII letter case, the exact spelling first.
+
+        Releases before 0.3 do not maintain `alias-case`, so its entries are verified, and an alias that they stored is
+        indexed only when its entity is next written.
+        """
+        lower = name.translate(_ASCII_LOWER)
+        folder = _alias_path("alias-case", accessor, lower)
+        indexed = [await self._view.get(f"{folder}/{key}") for key in await self._view.list(folder)]
+        candidates = dict.fromkeys(
+            (name, lower, *sorted(text.decode(errors="surrogatepass") for text in indexed if text))
+        )
+        return [spelling for spelling in candidates if await self.entity_of_alias(accessor, spelling) is not None]
+
     async def entity_of_alias_id(self, id_: str) -> Entity | None:
         """Return the entity that has the alias with this ID, or None."""
         record = await self._get("alias", id_)
@@ -90,8 +109,10 @@ class Directory:
             if id_ not in new:
                 self._view.delete(f"alias/{id_}")
             if id_ not in new or _alias_key(new[id_]) != _alias_key(alias):
-                self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
+                self._unindex_alias(alias)
         for id_, alias in new.items():
+            if path := _case_path(alias):
+                self._view.put(path, alias.name.encode(errors="surrogatepass"))
             if id_ not in old:
                 self._view.put(f"alias/{id_}", entity.id.encode())
             if id_ not in old or _alias_key(old[id_]) != _alias_key(alias):
@@ -114,7 +135,7 @@ class Directory:
         self._view.delete(f"entity-name/{entity.name.lower()}")
         for alias in entity.aliases:
             self._view.delete(f"alias/{alias.id}")
-            self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
+            self._unindex_alias(alias)
         for group in entity.groups:
             self._view.delete(f"member/{group}/{entity.id}")
         for moved in entity.merged:
@@ -235,6 +256,11 @@ class Directory:
         record = await self._view.get(path)
         return None if record is None else _require(await self.group(record.decode()))
 
+    def _unindex_alias(self, alias: Alias) -> None:
+        self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
+        if path := _case_path(alias):
+            self._view.delete(path)
+
     async def _claim(self, path: str, id_: str, what: str) -> None:
         taken = await self._view.get(path)
         if taken is not None and taken.decode() != id_:
@@ -284,6 +310,15 @@ def default_name(kind: str, id_: str) -> str:
 
 def _alias_key(alias: Alias) -> tuple[str, str]:
     return alias.mount_accessor, alias.name
+
+
+def _case_path(alias: Alias) -> str:
+    """Return an alias's path in the `alias-case` index, or "" if its name is in lower case and needs no entry."""
+    lower = alias.name.translate(_ASCII_LOWER)
+    if lower == alias.name:
+        return ""
+    exact = hashlib.sha256(alias.name.encode(errors="surrogatepass")).hexdigest()
+    return f"{_alias_path('alias-case', alias.mount_accessor, lower)}/{exact}"
 
 
 def _alias_path(kind: str, accessor: str, name: str) -> str:

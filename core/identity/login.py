@@ -11,7 +11,7 @@ import structlog
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import Alias, Entity, GroupType
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import Login, StorageView
 from holdfast.proto.errors import PermissionDenied
 
 log = structlog.stdlib.get_logger(__name__)
@@ -67,6 +67,15 @@ async def entity_of_login(
     if entity != existing:
         await directory.put_entity(entity, existing)
     return entity.id
+
+
+async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login) -> Login:
+    """Apply `Login.case_insensitive`. The stored alias is not renamed, because policy templates may depend on it."""
+    spellings = await Directory(view).spellings_of_alias(mount_accessor, login.alias) if login.case_insensitive else ()
+    if not spellings:
+        return login
+    alias, *others = dict.fromkeys((*spellings, *login.other_aliases))
+    return msgspec.structs.replace(login, alias=alias, other_aliases=tuple(others))
 
 
 async def entities_of_aliases(directory: Directory, mount_accessor: str, names: Sequence[str]) -> list[Entity]:

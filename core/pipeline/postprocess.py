@@ -13,6 +13,8 @@ from functools import partial
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.identity import identity_prefix
+from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.identity.mfa.codes import from_headers
 from holdfast.core.identity.mfa.logins import LoginOrigin, enforce_login_mfa
 from holdfast.core.leases import revocation_jobs, store
@@ -21,6 +23,7 @@ from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.holders import earlier, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import lifetime_s, longest_s, next_slot
+from holdfast.core.logins import single_use
 from holdfast.core.logins.token_issue import issue, resolve_entity
 from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call
@@ -175,6 +178,9 @@ class Postprocessor:
             assert route.mount is not None, "only a mounted auth method can return a login"
             codes = from_headers(call.request.mfa)
             at = LoginOrigin(route.mount, route.mount_path, call.namespace_path.path, context.scope, codes)
+            if login.single_use is not None:
+                await single_use.consume(txn, login.single_use, context.now)
+        login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login)
         remote_address, now = call.request.remote_address, context.now
         entity_id, identity = await resolve_entity(
             login,

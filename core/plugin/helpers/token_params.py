@@ -97,6 +97,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         bound_cidrs: Sequence[str] | None = None,
         alias_metadata: Mapping[str, str] | None = None,
         known: Mapping[str, str] | None = None,
+        case_insensitive: bool = False,
     ) -> Login:
         """Return the Login for an authenticated client. bound_cidrs: overrides the stored CIDRs. For the rest, see
         Login.
@@ -105,6 +106,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         explicit = forced or self.token_type.startswith("default-")
         return Login(
             alias=alias,
+            case_insensitive=case_insensitive,
             policies=self.token_policies,
             display_name=display_name,
             metadata=dict(metadata or {}),

@@ -1,41 +1,149 @@
-"""Which tokens of a provider log somebody in who comes back in a browser; test_oidc_login.py has a real provider."""
+"""OIDC browser logins against a provider that accepts any code. test_oidc_login.py uses a real provider."""
 
+import asyncio
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from support.core_node import CoreNode
-from support.issuer import issuer
+from support.issuer import Issuer, issuer
 
 from holdfast.auth.jwt import OidcMethod
-from holdfast.auth.jwt.browser import COMMAND_URI
-from holdfast.proto.errors import Unauthenticated
+from holdfast.auth.jwt.browser import COMMAND_URI, VALID_S
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.logins import single_use
+from holdfast.core.plugin.walking import scan_tree
+from holdfast.engines.totp import TotpEngine
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+
+@pytest.fixture(scope="module")
+def provider() -> Iterator[Issuer]:
+    with issuer() as server:
+        yield server
+
+
+async def configure(node: CoreNode, provider: Issuer, namespace: str = "", **role: Any) -> CoreNode:
+    config = {"oidc_discovery_url": provider.url, "oidc_client_id": "us", "default_role": "staff"}
+    role = {"role_type": "oidc", "user_claim": "sub", "allowed_redirect_uris": COMMAND_URI, **role}
+    for path, data in (
+        ("sys/auth/oidc", {"type": "oidc"}),
+        ("auth/oidc/config", config),
+        ("auth/oidc/role/staff", role),
+    ):
+        await node.ask("update", path, data, namespace=namespace)
+    return node
+
+
+async def node_with(provider: Issuer, **role: Any) -> CoreNode:
+    return await configure(await CoreNode(methods=[OidcMethod()]).bootstrap(), provider, **role)
+
+
+async def begin(node: CoreNode, provider: Issuer, namespace: str = "", **claims: Any) -> str:
+    """Start a login, prepare the provider's ID token, and return the state."""
+    data = {"redirect_uri": COMMAND_URI}
+    url = (await node.ask("update", "auth/oidc/oidc/auth_url", data, token="", namespace=namespace))["auth_url"]
+    query = {name: value for name, (value,) in parse_qs(urlsplit(url).query).items()}
+    times = {"iat": int(node.time), "exp": int(node.time) + 60}
+    usual = {"sub": "ada", "aud": "us", "iss": provider.url, "nonce": query["nonce"], "team": "ops"}
+    provider.id_token = provider.token(**usual | times | claims)
+    return query["state"]
+
+
+async def finish(node: CoreNode, state: str, namespace: str = "") -> dict[str, Any]:
+    data = {"state": state, "code": "any"}
+    request = node.request("read", "auth/oidc/oidc/callback", data, token="", namespace=namespace)
+    auth = (await node.core.handle(request)).auth
+    assert auth is not None
+    return auth
 
 
 @pytest.mark.parametrize(
-    ("claims", "accepted"),
+    "claims",
     [
-        ({}, True),
-        ({"iss": "https://elsewhere.example.com"}, False),
-        ({"nonce": "another"}, False),
-        ({"aud": "another"}, False),
+        {"iss": "https://elsewhere.example.com"},
+        {"nonce": "another"},
+        {"nonce": None},
+        {"aud": "another"},
+        {"aud": "api"},
+        {"aud": ["us", "another"], "azp": "another"},
+        {"team": "sales"},
+        {"exp": 1_700_000_000},
     ],
 )
-async def test_a_token_is_of_this_provider_for_this_login(claims: dict[str, Any], accepted: bool) -> None:
-    with issuer() as provider:
-        node = await CoreNode(methods=[OidcMethod()]).bootstrap()
-        await node.ask("update", "sys/auth/oidc", {"type": "oidc"})
-        config = {"oidc_discovery_url": provider.url, "oidc_client_id": "us", "default_role": "staff"}
-        await node.ask("update", "auth/oidc/config", config)
-        role = {"role_type": "oidc", "user_claim": "sub", "allowed_redirect_uris": COMMAND_URI}
-        await node.ask("update", "auth/oidc/role/staff", role)
-        begun = await node.ask("update", "auth/oidc/oidc/auth_url", {"redirect_uri": COMMAND_URI}, token="")
-        asked = {name: value for name, (value,) in parse_qs(urlsplit(begun["auth_url"]).query).items()}
-        said = {"sub": "ada", "aud": "us", "iss": provider.url, "nonce": asked["nonce"], "exp": int(node.time) + 60}
-        provider.id_token = provider.token(**{**said, "iat": int(node.time), **claims})
-        back = node.request("read", "auth/oidc/oidc/callback", {"state": asked["state"], "code": "once"}, token="")
-        if accepted:
-            assert (await node.core.handle(back)).auth is not None
-        else:
-            with pytest.raises(Unauthenticated):
-                await node.core.handle(back)
+async def test_an_id_token_must_be_for_this_client_login_and_role(provider: Issuer, claims: dict[str, Any]) -> None:
+    node = await node_with(provider, bound_audiences="us,api", bound_claims={"team": "ops"})
+    assert (await finish(node, await begin(node, provider, aud=["us", "api"], azp="us")))["client_token"]
+    with pytest.raises(Unauthenticated):
+        await finish(node, await begin(node, provider, **claims))
+
+
+async def test_a_state_completes_one_login_on_any_node(provider: Issuer) -> None:
+    keyring = Keyring.generate(Runtime().random_bytes)
+    node = await configure(await CoreNode(methods=[OidcMethod()], keyring=keyring).bootstrap(), provider)
+    other = CoreNode(node.consensus, methods=[OidcMethod()], keyring=keyring)
+    state = await begin(node, provider)
+    results = await asyncio.gather(finish(other, state), finish(other, state), return_exceptions=True)
+    assert {type(result) for result in results} == {dict, Unauthenticated}
+    for spelling in (state, f"{state}\n"):
+        with pytest.raises(Unauthenticated, match="already completed"):
+            await finish(node, spelling)
+
+
+async def test_records_of_expired_logins_are_removed(provider: Issuer) -> None:
+    node = await node_with(provider)
+    for elapsed_s in (0, 0, VALID_S + 2 * single_use.WINDOW_S + 1):
+        node.time += elapsed_s
+        await finish(node, await begin(node, provider))
+    view = Transaction(node.consensus, node.barrier).view("local")
+    assert len([path async for path in scan_tree(view, single_use.PREFIX.removeprefix("local/"))]) == 1
+
+
+async def test_a_state_is_valid_only_in_its_namespace(provider: Issuer) -> None:
+    node = await node_with(provider)
+    await node.ask("update", "sys/namespaces/team")
+    await configure(node, provider, "team")
+    state = await begin(node, provider, "team")
+    with pytest.raises(Unauthenticated):
+        await finish(node, state)
+    assert (await finish(node, state, "team"))["client_token"]
+
+
+async def test_the_role_must_allow_the_redirect_uri_at_both_steps(provider: Issuer) -> None:
+    node = await node_with(provider)
+    state = await begin(node, provider)
+    await node.ask("update", "auth/oidc/role/staff", {"allowed_redirect_uris": "https://app.example.com/callback"})
+    with pytest.raises(Unauthenticated):
+        await finish(node, state)
+    with pytest.raises(InvalidArgument, match="redirect_uri"):
+        await begin(node, provider)
+
+
+async def test_the_callback_returns_no_token_before_mfa(provider: Issuer) -> None:
+    node = await configure(await CoreNode(methods=[OidcMethod()], engines=[TotpEngine()]).bootstrap(), provider)
+    entity_id = (await finish(node, await begin(node, provider)))["entity_id"]
+    method = (await node.ask("update", "identity/mfa/method/totp", {"issuer": "Example"}))["method_id"]
+    secret = {"method_id": method, "entity_id": entity_id}
+    url = (await node.ask("update", "identity/mfa/method/totp/admin-generate", secret))["url"]
+    await node.ask("update", "sys/mounts/totp", {"type": "totp"})
+    await node.ask("update", "totp/keys/phone", {"url": url})
+    enforcement = {"mfa_method_ids": [method], "auth_method_types": ["oidc"]}
+    await node.ask("update", "identity/mfa/login-enforcement/e", enforcement)
+    pending = await finish(node, await begin(node, provider))
+    assert not pending["client_token"]
+    payload = {method: [(await node.ask("read", "totp/code/phone"))["code"]]}
+    data = {"mfa_request_id": pending["mfa_requirement"]["mfa_request_id"], "mfa_payload": payload}
+    assert await node.token_by("sys/mfa/validate", data, token="")
+
+
+async def test_a_token_is_not_renewed_after_the_mount_changes_its_provider(provider: Issuer) -> None:
+    node = await node_with(provider)
+    token = (await finish(node, await begin(node, provider)))["client_token"]
+    await node.auth("auth/token/renew-self", token=token)
+    with issuer() as other:
+        await node.ask("update", "auth/oidc/config", {"oidc_discovery_url": other.url, "oidc_client_id": "us"})
+    with pytest.raises(FailedPrecondition, match="log in again"):
+        await node.auth("auth/token/renew-self", token=token)
