@@ -1,0 +1,115 @@
+"""Every example on the pages of the PKI, SSH and transit engines works as typed, with certbot, OpenSSH and Vault."""
+
+import os
+import re
+import secrets
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from support.dns_server import DnsServer
+from support.prerequisites import require
+from support.running import Running, running_cluster
+from support.vault_server import vault_command, vault_server
+
+PAGES = Path(__file__).resolve().parents[2] / "docs/secrets-engines"
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.DOTALL | re.MULTILINE)
+
+pytestmark = pytest.mark.slow
+
+
+@dataclass
+class Shell:
+    """Runs commands in a home directory, against the cluster at `url`."""
+
+    home: Path
+    url: str
+    environment: dict[str, str]
+
+    def run(self, code: str, language: str = "sh") -> str:
+        command = {"sh": ["bash", "-euo", "pipefail", "-c"], "python": [sys.executable, "-c"]}[language]
+        result = subprocess.run(
+            [*command, code], cwd=self.home, env=self.environment, capture_output=True, text=True, timeout=240
+        )
+        assert result.returncode == 0, f"{code}\n{result.stdout}\n{result.stderr}"
+        return result.stdout
+
+    def run_page(self, name: str, prelude: str = "") -> str:
+        """Run all code blocks of a page in order, and return their output. prelude: precedes each shell block."""
+        text = (PAGES / f"{name}.md").read_text()
+        text = text.replace("https://vault.example.com:8200", self.url).replace("/etc/ssh", str(self.home))
+        blocks = BLOCK.findall(text)
+        assert blocks
+        return "".join(self.run(prelude * (language == "sh") + code, language) for language, code in blocks)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Running]:
+    with running_cluster(1) as running:
+        yield running
+
+
+@pytest.fixture
+def shell(cluster: Running, tmp_path: Path) -> Shell:
+    address, ca_file = cluster.cluster.nodes[0].api_address, cluster.cluster.ca_file.resolve()
+    (tmp_path / "ca.crt").symlink_to(ca_file)
+    environment = {
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "HOME": str(tmp_path),
+        "HOLDFAST_ADDR": address,
+        "HOLDFAST_CACERT": str(ca_file),
+        "HOLDFAST_TOKEN": cluster.token,
+        "VAULT_ADDR": f"https://{address}",
+        "REQUESTS_CA_BUNDLE": str(ca_file),
+    }
+    return Shell(tmp_path, f"https://{address}", environment)
+
+
+@pytest.mark.requires("certbot", "root")  # http-01 uses port 80
+def test_the_pki_page_and_then_renewal_and_revocation_with_certbot(shell: Shell) -> None:
+    address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
+    with DnsServer() as dns:
+        dns.records["www.example.com", "A"] = [address]
+        # The function refuses to run without --server, because certbot's default is a public CA.
+        certbot = f"""certbot() {{
+            [[ "$*" == *"--server {shell.url}/"* ]]
+            holdfast write pki/config/acme dns_resolver={dns.address} allowed_addresses={address}/32
+            {require("certbot")} "$@" -n --agree-tos --register-unsafely-without-email --http-01-address {address} \\
+                --config-dir . --work-dir . --logs-dir .
+        }}
+        """
+        shell.run_page("pki", certbot)
+        server = f"--server {shell.url}/v1/pki/roles/servers/acme/directory"
+        shell.run(f"{certbot} certbot renew --force-renewal --no-random-sleep-on-renew {server}")
+        first, renewed = (
+            x509.load_pem_x509_certificate((shell.home / f"archive/www.example.com/cert{number}.pem").read_bytes())
+            for number in (1, 2)
+        )
+        shell.run(f"{certbot} certbot revoke --cert-name www.example.com {server}")
+    renewed.verify_directly_issued_by(x509.load_pem_x509_certificate((shell.home / "intermediate.crt").read_bytes()))
+    revoked = shell.run("holdfast list pki/certs/revoked").replace(":", "")
+    assert [f"{certificate.serial_number:x}" in revoked for certificate in (first, renewed)] == [False, True]
+
+
+@pytest.mark.requires("ssh-keygen", "curl")
+def test_the_ssh_page(shell: Shell) -> None:
+    shell.run("mkdir .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519")
+    shell.run_page("ssh")
+    certificate = shell.run("ssh-keygen -L -f .ssh/id_ed25519-cert.pub").split()
+    assert {"deploy", "permit-pty", shell.run("ssh-keygen -l -f ca.pub").split()[1]} <= set(certificate)
+
+
+def test_the_transit_page(shell: Shell) -> None:
+    with vault_server() as vault:
+        shell.environment |= vault.environment
+        shell.environment["PATH"] += f":{Path(vault_command()).parent}"
+        shell.run("vault secrets enable transit; vault write -f transit/keys/payments")
+        ciphertext = shell.run("vault write -field=ciphertext transit/encrypt/payments plaintext=YQ==")
+        assert "4111 1111 1111 1111" in shell.run_page("transit")
+    assert (
+        shell.run(f"holdfast write -field=plaintext transit/decrypt/payments ciphertext={ciphertext}").strip() == "YQ=="
+    )
