@@ -55,7 +55,7 @@ from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
 from holdfast.core.pipeline.side_effects import SideEffectRunner
-from holdfast.core.pipeline.write_path import WritePath, run
+from holdfast.core.pipeline.write_path import WritePath, refusal_error, run
 from holdfast.core.pipeline.write_retries import WriteRetries
 from holdfast.core.plugin import Caller, Engine
 from holdfast.core.plugin.times import LONGEST_TTL_S, rfc3339
@@ -570,7 +570,7 @@ class Core:
 
         response = await self._audited(call, replay())
         if response.refusal:
-            raise PermissionDenied(response.refusal)
+            raise refusal_error(response)
         return response
 
     async def _on_leader(self, call: Call) -> Response:

@@ -269,14 +269,14 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     resume: requests that the core run an approved request (`Waiting`). For system engines only.
     granted: an approved action (an encoded `Waiting`), for the node that will run it.
     refusal: an error to return after the handler's writes are committed, e.g. after counting a wrong code. The rest of
-        the response is then ignored.
+        the response is then ignored. The error is PermissionDenied, or FailedPrecondition if `status` is set.
     raw: replaces `data`. It is a separate field so that stored user data can never be mistaken for a raw body.
     mount_type: the type of the serving mount, which Vault clients expect. Set for lenient requests.
     derived: a cache, supplied by an engine that will return the same response again. The core and the gateways store
         derived values in it, such as audit hashes, but never the data.
     stored_data: replaces `data` if that is a stored object with many values. Only with `HandlerContext.as_stored`.
     stored: the field of `data` that is a `StoredJson`, if the response is cacheable.
-    status: the HTTP status of a response that reports failures, such as a batch; 0 for a normal response.
+    status: the HTTP status of a response that reports failures or queued work; 0 for a normal response.
     act: an external side effect to run before responding. The operation must declare `writes`.
     """
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from http import HTTPStatus
 
 import msgspec
 
@@ -16,8 +17,8 @@ from holdfast.core.leases import expiration, revocation_jobs, store
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
-from holdfast.core.leases.revocation import finish_revocation
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.leases.synchronous import revoke_now
 from holdfast.core.leases.token_prefix_revocation import revoke_tokens
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
@@ -43,6 +44,9 @@ from holdfast.storage.transaction import Transaction
 SYNC_MAX = 100
 """The maximum number of leases that one request revokes synchronously."""
 
+_HTTP_SYNC_TIMEOUT_S = 20.0
+"""Leaves an HTTP request the time to queue the leases that it could not revoke."""
+
 COUNTED_MAX = 2_000_000
 
 _COUNTED_PAGE = 50
@@ -53,7 +57,13 @@ miss its heartbeats.
 _CAPTURES = {"lease": "ID of the lease.", "prefix": "Path prefix of the lease IDs."}
 
 _ID: Mapping[str, Field] = {"lease_id": Text(help="ID of the lease.", bytes_max=4096)}
-_SYNC: Mapping[str, Field] = {"sync": Boolean(help="Wait until the revocation is complete instead of queuing it.")}
+_SYNC: Mapping[str, Field] = {
+    "sync": Boolean(
+        help="Wait until the revocation is complete instead of queuing it. The default is true over HTTP, as in Vault,"
+        " and false over gRPC.",
+        default=None,
+    )
+}
 _TYPE: Mapping[str, Field] = {
     "type": Text(help="Which leases to include: irrevocable or all.", choices=("irrevocable", "all")),
     "include_child_namespaces": Boolean(help="Include the leases of child namespaces."),
@@ -171,11 +181,10 @@ class LeasesEngine:
         entry = await _find(ctx, view)
         if entry is None:  # as in Vault, revoking a missing lease succeeds
             return Response()
-        if ctx.data["sync"]:
-            await self._revoke_now(txn, [entry.id], ctx)
-        else:
-            await expiration.mark(txn, [entry.id], ctx.now, again=True)
-        return Response()
+        if _is_synchronous(ctx):
+            return await self._revoke_now(txn, [entry.id], ctx)
+        await expiration.mark(txn, [entry.id], ctx.now, again=True)
+        return _queued(ctx, "the lease is being revoked in the background") if ctx.vault_api else Response()
 
     async def _revoke_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
@@ -183,21 +192,18 @@ class LeasesEngine:
         tokens = await revoke_tokens(ctx, txn, ctx.fields["prefix"].strip("/"))
         if not await _ids_under(view, prefix, 1):
             return _tokens_revoked(tokens)
-        if not ctx.data["sync"]:
-            await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix), ctx.random_bytes)
-            return Response(
-                warnings=(
-                    (
-                        "the leases are being revoked in the background; sys/leases/count reports any that cannot be"
-                        " revoked"
-                    ),
+        if _is_synchronous(ctx):
+            ids = await _ids_under(view, prefix, SYNC_MAX + 1)
+            if len(ids) <= SYNC_MAX:
+                return await self._revoke_now(txn, ids, ctx)
+            if ctx.data["sync"]:
+                raise FailedPrecondition(
+                    f"there are over {SYNC_MAX} leases under this prefix: revoke them without sync"
                 )
-            )
-        ids = await _ids_under(view, prefix, SYNC_MAX + 1)
-        if len(ids) > SYNC_MAX:
-            raise FailedPrecondition(f"there are over {SYNC_MAX} leases under this prefix: revoke them without sync")
-        await self._revoke_now(txn, ids, ctx)
-        return Response()
+        await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix), ctx.random_bytes)
+        return _queued(
+            ctx, "the leases are being revoked in the background; sys/leases/count reports any that cannot be revoked"
+        )
 
     async def _revoke_force(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
@@ -209,20 +215,29 @@ class LeasesEngine:
             warnings=("the leases are removed even if revocation fails: verify that their secrets no longer work",)
         )
 
-    async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> None:
-        caller, view = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects), txn.view(LEASES_PREFIX)
-        for lease_id in ids:
-            entry = await store.load(view, lease_id)
-            if entry is None:
-                continue
-            try:
-                await caller.revoke(txn, entry, ctx.now)
-            except EngineFailed as failure:
-                raise FailedPrecondition(
-                    f"the engine failed to revoke the secret ({failure}): check its external system and retry,"
-                    " or revoke without sync so that it is retried automatically"
-                ) from None
-            finish_revocation(view, entry, ctx.now)
+    async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> Response:
+        """Revoke leases and report any failure. Vault's clients rarely retry, so their failed leases are queued."""
+        hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
+        problems = await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S if ctx.vault_api else None)
+        if not problems:
+            return Response()
+        advice = "check its external system and retry, or revoke without sync so that it is retried automatically"
+        if ctx.vault_api:
+            await expiration.mark(txn, list(problems), ctx.now, again=True)
+            advice = "check its external system; the revocation is retried automatically"
+        secrets = "the secret" if len(ids) == 1 else f"{len(problems)} of {len(ids)} secrets"
+        causes = ", ".join(sorted(set(problems.values())))
+        return Response(
+            refusal=f"the engine failed to revoke {secrets} ({causes}): {advice}", status=HTTPStatus.BAD_REQUEST.value
+        )
+
+
+def _is_synchronous(ctx: HandlerContext) -> bool:
+    return ctx.vault_api if ctx.data["sync"] is None else bool(ctx.data["sync"])
+
+
+def _queued(ctx: HandlerContext, warning: str) -> Response:
+    return Response(warnings=(warning,), status=HTTPStatus.ACCEPTED.value if ctx.vault_api else 0)
 
 
 def _tokens_revoked(found: int | None) -> Response:

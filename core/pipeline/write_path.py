@@ -28,6 +28,7 @@ from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import LoginRefused
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import (
+    FailedPrecondition,
     Fatal,
     HoldfastError,
     NotFound,
@@ -101,7 +102,7 @@ class WritePath:
                 await self._lock_out(call)
             raise
         if response.refusal:
-            raise PermissionDenied(response.refusal)
+            raise refusal_error(response)
         return response if call.intent is None else await self._acting.act(call, call.intent, response)
 
     async def _lock_out(self, call: Call) -> None:
@@ -265,6 +266,11 @@ class WritePath:
                 await self.secondary.claim_use(call, txn, admitted.known)
             await count_use(call, txn, admitted.known)
         return response
+
+
+def refusal_error(response: Response) -> HoldfastError:
+    """Return the error of a response whose writes were committed: access is denied, unless it has a failure status."""
+    return FailedPrecondition(response.refusal) if response.status else PermissionDenied(response.refusal)
 
 
 def run(txn: Transaction, admitted: Admitted) -> Awaitable[Response]:

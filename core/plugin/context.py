@@ -163,6 +163,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
     mount_ttl_s, mount_max_ttl_s: the mount's default and maximum TTL in seconds; 0 if unset.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
+    vault_api: whether the request came through Vault's HTTP API, where some defaults differ from those of gRPC.
     """
 
     operation: Operation
@@ -187,6 +188,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     mount_ttl_s: int = 0
     mount_max_ttl_s: int = 0
     sorted_lists: bool = False
+    vault_api: bool = False
 
     def __repr__(self) -> str:
         return f"<HandlerContext {self.operation}>"

@@ -152,6 +152,58 @@ async def test_sync_has_it_taken_back_before_the_answer() -> None:
     assert await rig.lease_records() == 0
 
 
+@pytest.mark.parametrize(
+    "path", ["leases/revoke/{id}", "revoke/{id}", "leases/revoke-prefix/lease", "revoke-prefix/lease"]
+)
+async def test_revocation_over_vaults_api_is_synchronous_unless_sync_is_false(path: str) -> None:
+    rig = await LeaseRig().start()
+    await rig.ask("update", "sys/" + path.format(id=(await rig.give()).lease_id), lenient=True)
+    assert await rig.lease_records() == 0
+    for data, lenient, status in (({"sync": False}, True, 202), ({}, False, 0)):
+        queued = await rig.whole("update", "sys/" + path.format(id=(await rig.give()).lease_id), data, lenient=lenient)
+        assert queued.status == status
+        assert len(await rig.live()) == 1
+        await rig.keep()
+        assert await rig.lease_records() == 0
+
+
+@pytest.mark.parametrize(("vault_api", "state"), [(True, "revoking"), (False, "held")])
+async def test_a_failed_synchronous_revocation_is_reported_and_does_not_stop_the_others(
+    vault_api: bool, state: str
+) -> None:
+    rig = await LeaseRig().start(failures=1)
+    for role in ("a", "z"):
+        await rig.ask("update", f"lease/config/{role}", {"ttl": "60s"})
+        await rig.give(role=role)
+    failing = await rig.give()
+    with pytest.raises(FailedPrecondition, match="failed to revoke 1 of 3 secrets"):
+        await rig.ask("update", "sys/leases/revoke-prefix/lease", {"sync": True}, lenient=vault_api)
+    assert len(await rig.gone()) == 2
+    assert (await rig.ask("update", "sys/leases/lookup", {"lease_id": failing.lease_id}))["state"] == state
+
+
+async def test_an_engine_that_hangs_leaves_the_lease_queued(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = await LeaseRig().start()
+    lease = {"lease_id": (await rig.give()).lease_id}
+    with monkeypatch.context() as patch:
+        patch.setattr("holdfast.core.leases.engine._HTTP_SYNC_TIMEOUT_S", 0.01)
+        patch.setattr(rig.engine, "revoke", lambda *_: asyncio.Event().wait())
+        with pytest.raises(FailedPrecondition, match="TimeoutError"):
+            await rig.ask("update", "sys/leases/revoke", lease, lenient=True)
+    await rig.keep()
+    assert await rig.lease_records() == 0
+
+
+async def test_a_prefix_with_too_many_leases_to_wait_for_is_queued(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.core.leases.engine.SYNC_MAX", 1)
+    rig = await LeaseRig().start()
+    await rig.give()
+    await rig.give()
+    assert (await rig.whole("update", "sys/leases/revoke-prefix/lease", lenient=True)).status == 202
+    await rig.keep()
+    assert await rig.lease_records() == 0
+
+
 async def test_a_prefix_takes_back_all_below_it_and_nothing_else() -> None:
     rig = await LeaseRig().start()
     await rig.ask("update", "lease/config/other", {"ttl": "60s"})
