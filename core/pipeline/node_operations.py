@@ -1,4 +1,4 @@
-"""Runs actions (`plugin/actions.py`): operations on a node, such as sealing, that cannot run in a transaction.
+"""Runs actions (`plugin/node_actions.py`): operations, such as sealing, that cannot run in a transaction.
 
 An action runs once, on the appropriate node, after it is authorized and audited. Its outcome is audited before the
 response is sent.

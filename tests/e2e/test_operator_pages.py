@@ -36,6 +36,11 @@ def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> No
                 here = re.sub(r"holdfast-\d{4}-\d\d-\d\d\.", "holdfast-$(date +%F).", here)
                 pasted = subprocess.run(
                     ["bash", "-e", "-o", "pipefail", "-c", here],
-                    cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120, check=False,
-                )  # fmt: skip
+                    cwd=tmp_path,
+                    env=environment,
+                    capture_output=True,
+                    text=True,
+                    timeout=120,
+                    check=False,
+                )
                 assert pasted.returncode == 0, f"{page}.md:\n{here}\n{pasted.stdout}\n{pasted.stderr}"

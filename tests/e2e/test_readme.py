@@ -52,8 +52,13 @@ class Demonstration:
         environment["HOME"] = str(self.folder)
         return subprocess.run(
             ["bash", "-e", "-o", "pipefail", "-c", script],
-            cwd=self.folder, capture_output=True, text=True, timeout=120, check=False, env=environment,
-        )  # fmt: skip
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+            env=environment,
+        )
 
     def interrupt(self) -> int:
         self.process.send_signal(signal.SIGINT)

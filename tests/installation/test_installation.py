@@ -57,9 +57,13 @@ class Environment:
     def run(self, *words: str, variables: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [self.folder / "bin" / words[0], *words[1:]],
-            env=self.variables | (variables or {}), cwd=self.folder, capture_output=True, text=True, timeout=600,
+            env=self.variables | (variables or {}),
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            timeout=600,
             check=False,
-        )  # fmt: skip
+        )
 
     def has(self, module: str) -> bool:
         return self.run("python", "-c", f"import holdfast.{module}").returncode == 0

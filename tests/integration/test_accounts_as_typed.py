@@ -49,10 +49,13 @@ def commands(running: Running, home: Path) -> dict[str, Callable[..., str]]:
 
     def vault(*words: str, stdin: str = "") -> str:
         environment = {
-            "PATH": os.environ["PATH"], "HOME": str(home), "CHECKPOINT_DISABLE": "1", "VAULT_TOKEN": running.token,
+            "PATH": os.environ["PATH"],
+            "HOME": str(home),
+            "CHECKPOINT_DISABLE": "1",
+            "VAULT_TOKEN": running.token,
             "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
             "VAULT_CACERT": str(running.cluster.ca_file),
-        }  # fmt: skip
+        }
         ended = subprocess.run(
             [vault_command(), *words], env=environment, input=stdin, capture_output=True, text=True, timeout=90
         )
@@ -69,12 +72,21 @@ def test_a_user_of_aws_by_the_lines_of_the_guides(running: Running, aws: MotoSer
     typed("secrets", "enable", "aws")
     typed("write", "aws/config/root", "access_key=AKIA...", "secret_key=secret...", "region=us-west-2")
     typed(
-        "write", "aws/roles/ec2-readonly", "credential_type=iam_user", "policy_document=-", stdin=POLICY,
-    )  # fmt: skip
+        "write",
+        "aws/roles/ec2-readonly",
+        "credential_type=iam_user",
+        "policy_document=-",
+        stdin=POLICY,
+    )
     typed(  # nothing was asked so far; from here on it is this server
-        "write", "aws/config/root", "access_key=AKIAEXAMPLE", "secret_key=s3cr3t", "region=us-west-2",
-        f"iam_endpoint={aws.endpoint}", f"sts_endpoint={aws.endpoint}",
-    )  # fmt: skip
+        "write",
+        "aws/config/root",
+        "access_key=AKIAEXAMPLE",
+        "secret_key=s3cr3t",
+        "region=us-west-2",
+        f"iam_endpoint={aws.endpoint}",
+        f"sts_endpoint={aws.endpoint}",
+    )
     given = json.loads(typed("read", "-format=json", "aws/creds/ec2-readonly"))
     iam = aws.client("iam")
     # An answer that was lost on a busy machine, and asked for again, left a user of its own.

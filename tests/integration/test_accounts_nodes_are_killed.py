@@ -103,7 +103,9 @@ def systems(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Syst
                 rabbit,
                 {
                     "config/connection": {
-                        "connection_uri": f"http://127.0.0.1:{rabbit.port}", "username": RABBIT, "password": PASSWORD,
+                        "connection_uri": f"http://127.0.0.1:{rabbit.port}",
+                        "username": RABBIT,
+                        "password": PASSWORD,
                     },
                     "roles/web": {"tags": "management"},
                 },
@@ -119,7 +121,7 @@ def systems(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Syst
                 ("creds/web", {"kubernetes_namespace": "default"}),
                 lambda: len(kubernetes.ask("/api/v1/serviceaccounts")["items"]),
             ),
-        }  # fmt: skip
+        }
 
 
 def test_a_node_that_is_killed_while_it_makes_accounts_everywhere_leaves_none(systems: dict[str, System]) -> None:

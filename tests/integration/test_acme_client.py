@@ -18,7 +18,7 @@ from support.running import Running
 
 @dataclass
 class Lego:
-    """See the module. directory: whose client it is; it is never left out, since the client has a default one."""
+    """Runs lego. directory: the ACME directory URL; required, because the default is a public CA."""
 
     directory: str
     folder: Path

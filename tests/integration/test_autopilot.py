@@ -18,8 +18,10 @@ running = own_cluster(4)
 def removes_the_dead(client: Client) -> AutopilotConfiguration:
     change = partial(
         client.raft.set_autopilot_config,
-        cleanup_dead_servers=True, min_quorum=3, dead_server_last_contact_threshold=timedelta(minutes=1),
-    )  # fmt: skip
+        cleanup_dead_servers=True,
+        min_quorum=3,
+        dead_server_last_contact_threshold=timedelta(minutes=1),
+    )
     return eventually(change, "a leader that stays takes the configuration")
 
 

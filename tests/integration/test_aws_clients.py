@@ -230,8 +230,11 @@ def test_the_seeds_lines_work_as_typed(account: AwsAccount, tmp_path: Path) -> N
     def typed(line: str) -> Any:
         done = subprocess.run(
             ["/bin/sh", "-c", f"{Path(sys.executable).parent}/{line}"],
-            env=account.environment(tmp_path), capture_output=True, text=True, timeout=60,
-        )  # fmt: skip
+            env=account.environment(tmp_path),
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 

@@ -186,8 +186,9 @@ def test_a_certificate_of_the_cluster_that_names_no_member_is_refused(running: R
     if not (certs / "stranger.crt").exists():
         subprocess.run(
             [*daemon_command(), "certs", "issue", str(certs), "stranger", "--ip", "127.0.0.1"],
-            check=True, capture_output=True,
-        )  # fmt: skip
+            check=True,
+            capture_output=True,
+        )
     context = ssl.create_default_context(cafile=str(running.cluster.ca_file))
     context.check_hostname = False
     context.load_cert_chain(certs / "stranger.crt", certs / "stranger.key")
@@ -259,8 +260,11 @@ def test_configuration_with_an_unknown_field_is_refused_by_its_path(tmp_path: Pa
     )
     result = subprocess.run(
         [sys.executable, "-m", "holdfast.server.main", "--config", str(config)],
-        capture_output=True, text=True, timeout=60, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert result.returncode == 1
     assert "api.tls" in result.stderr
     assert "cipher" in result.stderr

@@ -19,8 +19,11 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 def bench(*arguments: str, **environment: str) -> str:
     result = subprocess.run(
         [sys.executable, "-m", "holdfast.benchmarks", *arguments],
-        capture_output=True, text=True, timeout=500, env={**os.environ, **environment},
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=500,
+        env={**os.environ, **environment},
+    )
     assert result.returncode == 0, result.stderr
     return result.stdout
 
@@ -29,8 +32,14 @@ def test_consensus_is_measured_and_reported_in_json() -> None:
     few = ["-operations=20", "-seconds=0.2", "-at-once=5", "-kills=1", "-snapshots=1", "-state-mib=2"]
     told = json.loads(bench("consensus", *few, "-format=json"))
     assert set(told) == {
-        "machine", "runs", "failovers_s", "snapshots_s", "write_cpu_us", "idle_percent", "targets",
-    }  # fmt: skip
+        "machine",
+        "runs",
+        "failovers_s",
+        "snapshots_s",
+        "write_cpu_us",
+        "idle_percent",
+        "targets",
+    }
     assert {"cores", "cpu", "file_system", "in_memory", "fsync_p50_ms", "load_before", "load_after"} <= set(
         told["machine"]
     )
@@ -101,10 +110,16 @@ def test_counted_writes_really_happened_over_each_interface(tmp_path: Path) -> N
         given = {"TOKEN": made.root_token, "CACERT": str(cluster.ca_file)}
         servers = [f"holdfast={address}", f"vault-http=https://{address}", f"vault-http1=https://{address}"]
         bench(
-            "run", "put", "--rounds=1", "--seconds=0.5", "--warm-up=0.1", "--in-flight=4", f"--json={told_in}",
+            "run",
+            "put",
+            "--rounds=1",
+            "--seconds=0.5",
+            "--warm-up=0.1",
+            "--in-flight=4",
+            f"--json={told_in}",
             *(f"--server={server}#{cluster.nodes[0].pid}" for server in servers),
             **{f"{product}_{name}": value for product in ("HOLDFAST", "VAULT") for name, value in given.items()},
-        )  # fmt: skip
+        )
         with cluster.client(token=made.root_token) as client:
             written = client.kv.get_many(map(sample_secrets.path, range(SECRETS)))
     series = json.loads(told_in.read_text())["comparison"]["series"]

@@ -63,9 +63,13 @@ def test_clients_of_vault_log_in_as_they_do_there(running: Running, holdfast: Ho
     found = client.auth.cert.login(name="web", mount_point="machines", cert_pem=cert, key_pem=key)
     assert found["auth"]["policies"] == ["default", "web"]
     environment = {
-        "PATH": os.environ["PATH"], "HOME": str(tmp_path), "VAULT_ADDR": address, "VAULT_CACERT": ca,
-        "VAULT_CLIENT_CERT": cert, "VAULT_CLIENT_KEY": key,
-    }  # fmt: skip
+        "PATH": os.environ["PATH"],
+        "HOME": str(tmp_path),
+        "VAULT_ADDR": address,
+        "VAULT_CACERT": ca,
+        "VAULT_CLIENT_CERT": cert,
+        "VAULT_CLIENT_KEY": key,
+    }
     command = [vault_command(), "login", "-method=cert", "-path=machines", "-field=token_policies", "name=web"]
     printed = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
     assert printed.returncode == 0, printed.stderr

@@ -34,7 +34,11 @@ def test_a_bug_breaks_the_behaviour_that_it_names(bug: str, tmp_path: Path) -> N
     source = patched_source.copy(tmp_path, BUGS[bug].patches, f"bug.{bug}")
     run = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider", FAILING_TESTS[bug]],
-        env={**os.environ, "PYTHONPATH": str(source)}, cwd=ROOT, capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        env={**os.environ, "PYTHONPATH": str(source)},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert run.returncode == pytest.ExitCode.TESTS_FAILED, run.stdout + run.stderr
     assert re.search(r"\.py:\d+: (AssertionError|assert )", run.stdout), run.stdout  # not a crash in the patch

@@ -95,6 +95,8 @@ def test_faults_on_disks_clocks_names_and_services_work_in_the_enclosure(tmp_pat
     done = subprocess.run(
         sandbox.command([sys.executable, "-c", SCRIPT, str(tmp_path)]),
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
-        capture_output=True, text=True, timeout=280,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=280,
+    )
     assert done.stdout.strip() == "done", done.stderr[-3000:]

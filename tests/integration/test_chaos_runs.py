@@ -137,8 +137,12 @@ def test_a_run_passes_and_leaves_its_report_and_nothing_secret(tmp_path: Path) -
     assert done.returncode == 0, done.stdout + done.stderr
     folder = tmp_path / "kill-leader-7"
     assert {path.name for path in folder.iterdir()} == {
-        "history.jsonl", "verdict.json", "REPORT.md", "timeline.png", "logs",
-    }  # fmt: skip
+        "history.jsonl",
+        "verdict.json",
+        "REPORT.md",
+        "timeline.png",
+        "logs",
+    }
     made = outcome.read(folder)
     assert made.result is outcome.Result.PASS
     assert made.measures["operations"] > 50

@@ -163,8 +163,10 @@ def enclosed(script: str, folder: Path) -> None:
     done = subprocess.run(
         [*namespace, sys.executable, "-c", script, str(folder)],
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
-        capture_output=True, text=True, timeout=240,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=240,
+    )
     assert done.stdout.strip() == "done", done.stderr[-3000:]
 
 

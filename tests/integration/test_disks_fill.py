@@ -59,6 +59,8 @@ def test_disks_that_fill_together_end_no_node(tmp_path: Path) -> None:
     done = subprocess.run(
         sandbox.command([sys.executable, "-c", SCRIPT, str(tmp_path)]),
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
-        capture_output=True, text=True, timeout=280,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        timeout=280,
+    )
     assert done.stdout.strip() == "done", done.stderr[-3000:]

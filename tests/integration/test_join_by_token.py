@@ -55,10 +55,15 @@ class Machine:
     def join(self, token: str, *options: str) -> Ended:
         """As `join_by_command` ends: that hands over to this one."""
         return holdfastd(
-            "join", f"--join-token={token}", f"--node-id={self.node.node_id}",
-            f"--cluster-address={self.node.cluster_address}", f"--api-address={self.node.api_address}",
-            f"--config-dir={self.node.directory}", f"--data-dir={self.node.data_dir}", *options,
-        )  # fmt: skip
+            "join",
+            f"--join-token={token}",
+            f"--node-id={self.node.node_id}",
+            f"--cluster-address={self.node.cluster_address}",
+            f"--api-address={self.node.api_address}",
+            f"--config-dir={self.node.directory}",
+            f"--data-dir={self.node.data_dir}",
+            *options,
+        )
 
     def join_by_command(self, token: str, *options: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(

@@ -124,8 +124,11 @@ def test_clients_of_kerberos_log_in_by_http(
     realm: Kerberos, running: Running, holdfast: Holdfast, tmp_path: Path
 ) -> None:
     holdfast("auth enable kerberos")
-    holdfast("write auth/kerberos/config token_policies=staff keytab=-", f"service_account={SERVICE}",
-             stdin=b64encode(realm.keytab).decode())  # fmt: skip
+    holdfast(
+        "write auth/kerberos/config token_policies=staff keytab=-",
+        f"service_account={SERVICE}",
+        stdin=b64encode(realm.keytab).decode(),
+    )
     found = holdfast(f"login -method=kerberos -no-store -field=token_policies service={SERVICE}", HOLDFAST_TOKEN="")
     assert "staff" in found
     port, ca = running.cluster.nodes[0].api_address.rpartition(":")[2], str(running.cluster.ca_file)

@@ -35,9 +35,13 @@ class Rig:
         self.manager, self.base = manager, f"ou=case{next(_numbers)},{BASE}"
         self.node = CoreNode(methods=[LdapMethod(), KerberosMethod()])
         self.config = {
-            "url": directory.plain, "binddn": SEARCHER, "bindpass": PASSWORDS["searcher"], "userattr": "uid",
-            "userdn": self.base, "userfilter": "(|({{.UserAttr}}={{.Username}})(mail={{.Username}}))",
-        }  # fmt: skip
+            "url": directory.plain,
+            "binddn": SEARCHER,
+            "bindpass": PASSWORDS["searcher"],
+            "userattr": "uid",
+            "userdn": self.base,
+            "userfilter": "(|({{.UserAttr}}={{.Username}})(mail={{.Username}}))",
+        }
         manager.add(self.base, "organizationalUnit")
         self.add_person("Ada", "ada@example.com")
 

@@ -178,9 +178,11 @@ def test_leases_that_end_together_leave_reads_as_fast_as_they_were(
                 # Seldom, since this process measures: fewer reads meet it than p95 leaves out.
                 count_left = f"SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-root-reader-{number}-%'"
                 eventually(
-                    lambda sql=count_left: server.sql(sql) == [(0,)], "all are dropped", COUNT / REVOKED_PER_S_MIN + 60,
+                    lambda sql=count_left: server.sql(sql) == [(0,)],
+                    "all are dropped",
+                    COUNT / REVOKED_PER_S_MIN + 60,
                     every_s=1,
-                )  # fmt: skip
+                )
                 round_s = time.time() - storm_s
                 took_s += round_s
                 for process, (rest, begun, ended) in enumerate(zip(rest_s, begun_s, used_s(), strict=True)):

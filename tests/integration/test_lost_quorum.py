@@ -21,8 +21,11 @@ def recover(*arguments: str) -> subprocess.CompletedProcess[str]:
     """`holdfast operator raft recover`, as a person types it."""
     return subprocess.run(
         [sys.executable, "-m", "holdfast.client.cli.main", "operator", "raft", "recover", *arguments],
-        capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+        stdin=subprocess.DEVNULL,
+    )
 
 
 @pytest.fixture

@@ -32,9 +32,12 @@ def provider() -> Iterator[str]:
     node = require("node")
     require("node-modules")
     process = subprocess.Popen(
-        [node, PROVIDER, str(port), "holdfast", "s3cr3t+/ &", COMMAND_URI], cwd=PROVIDER.parent, stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL, text=True,
-    )  # fmt: skip
+        [node, PROVIDER, str(port), "holdfast", "s3cr3t+/ &", COMMAND_URI],
+        cwd=PROVIDER.parent,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        text=True,
+    )
     assert process.stdout is not None
     assert process.stdout.readline() == "ready\n"
     yield f"http://127.0.0.1:{port}"
@@ -175,14 +178,19 @@ def test_the_command_waits_for_the_browser(provider: str, running: Running, tmp_
         role = {"role_type": "oidc", "user_claim": "sub", "allowed_redirect_uris": COMMAND_URI, "callback_mode": mode}
         client.logical.write(f"auth/{mode}/role/staff", role)
     environment = {
-        **os.environ, "HOME": str(tmp_path), "HOLDFAST_CACERT": str(running.cluster.ca_file),
+        **os.environ,
+        "HOME": str(tmp_path),
+        "HOLDFAST_CACERT": str(running.cluster.ca_file),
         "HOLDFAST_ADDR": ",".join(running.cluster.addresses),
-    }  # fmt: skip
+    }
     line = ["login", "-method=oidc", f"-path={mode}", "-token-only", "role=staff", f"port={port}", "skip_browser=true"]
     with subprocess.Popen(
-        [sys.executable, "-m", "holdfast.client.cli.main", *line], env=environment, text=True,
-        stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    ) as command:  # fmt: skip
+        [sys.executable, "-m", "holdfast.client.cli.main", *line],
+        env=environment,
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    ) as command:
         assert command.stderr is not None
         url = next(line.strip() for line in command.stderr if line.strip().startswith("http"))
         back_at = f"http://localhost:{port}/oidc/callback"

@@ -32,13 +32,22 @@ def production(tmp_path: Path) -> Iterator[FakeNode]:
 
 def hold(production: FakeNode, tmp_path: Path, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     environment = {
-        **os.environ, "TMPDIR": str(tmp_path), "HOME": str(tmp_path), "HOLDFAST_ADDR": production.address,
-        "HOLDFAST_CACERT": str(production.ca_file), "HOLDFAST_TOKEN": TOKEN,
-    }  # fmt: skip
+        **os.environ,
+        "TMPDIR": str(tmp_path),
+        "HOME": str(tmp_path),
+        "HOLDFAST_ADDR": production.address,
+        "HOLDFAST_CACERT": str(production.ca_file),
+        "HOLDFAST_TOKEN": TOKEN,
+    }
     return subprocess.run(
         [*HOLDFAST, "operator", "drill", *arguments, "-format=json"],
-        env=environment, input=stdin, capture_output=True, text=True, timeout=240, check=False,
-    )  # fmt: skip
+        env=environment,
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=240,
+        check=False,
+    )
 
 
 @pytest.mark.slow
@@ -63,8 +72,10 @@ def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(producti
     report = json.loads(done.stdout)
     assert report["done"]
     assert [step["name"] for step in report["steps"]] == [
-        "the operator investigates", "the rejecting rule is identified", "applications are served again"
-    ]  # fmt: skip
+        "the operator investigates",
+        "the rejecting rule is identified",
+        "applications are served again",
+    ]
     (refused,) = [command for command in report["commands"] if command["error"]]
     assert refused["command"] == "kv put -address"
     assert f"{production.address} is not a node of this drill" in refused["error"]
@@ -82,8 +93,9 @@ def test_a_rehearsal_does_what_the_runbook_says(production: FakeNode, tmp_path: 
     report = json.loads(done.stdout)
     assert (report["rehearsed"], report["done"], report["not_reached"]) == (True, True, [])
     assert [command["command"] for command in report["commands"]] == [
-        "status", *["operator unseal -cluster -address"] * report["key_threshold"]
-    ]  # fmt: skip
+        "status",
+        *["operator unseal -cluster -address"] * report["key_threshold"],
+    ]
     assert not list(tmp_path.glob("holdfast-drill-*"))
 
 

@@ -66,9 +66,11 @@ def test_a_certificate_serves_tls_is_verified_strictly_and_counts_no_more_when_r
     answers = []
     for _ in range(2):
         answer = client.session.post(
-            f"{client.url}/v1/pki/ocsp", data=(tmp_path / "asked").read_bytes(),
-            headers={"Content-Type": "application/ocsp-request"}, verify=client.session.verify,
-        )  # fmt: skip
+            f"{client.url}/v1/pki/ocsp",
+            data=(tmp_path / "asked").read_bytes(),
+            headers={"Content-Type": "application/ocsp-request"},
+            verify=client.session.verify,
+        )
         (tmp_path / "answer").write_bytes(answer.content)
         told = openssl(
             *ask[:6], "-respin", tmp_path / "answer", "-CAfile", files["root"], "-verify_other", files["below"], *later
@@ -80,7 +82,9 @@ def test_a_certificate_serves_tls_is_verified_strictly_and_counts_no_more_when_r
     files["crl"].write_text(pki.read_crl())
     done = subprocess.run(
         [require("openssl"), *map(str, [*strictly, *later, "-crl_check", "-CRLfile", files["crl"], files["leaf"]])],
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.returncode != 0
     assert "certificate revoked" in done.stderr

@@ -44,8 +44,12 @@ def test_a_node_does_not_start_with_a_plug_in_that_cannot_be_loaded(running: Run
     file.write_text(yaml.safe_dump(config))
     ran = subprocess.run(
         [sys.executable, "-m", "holdfast.server.main", "--config", str(file)],
-        capture_output=True, text=True, check=False, timeout=60, env=os.environ | WITH_SUPPORT,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=60,
+        env=os.environ | WITH_SUPPORT,
+    )
     assert ran.returncode == 1
     assert "plugins[0]: 'support.other_engines:Nothing': the module has no 'Nothing'" in ran.stderr
 

@@ -30,9 +30,12 @@ def test_the_examples_run(running: Running) -> None:
         client.kv.put("myapp/db", {"password": "s3cr3t"})
         for name, printed in (("watch", "written myapp/db"), ("cache", "kept=999, asked=1"), ("together", "50")):
             process = subprocess.Popen(
-                [sys.executable, "-c", example(name)], env=environment, text=True,
-                stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            )  # fmt: skip
+                [sys.executable, "-c", example(name)],
+                env=environment,
+                text=True,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+            )
             try:
                 while process.poll() is None and name == "watch":
                     client.kv.put("myapp/db", {"password": "s3cr3t"})

@@ -37,8 +37,10 @@ def paste(both: tuple[Running, Running], tmp_path_factory: pytest.TempPathFactor
     folder = tmp_path_factory.mktemp("desk")
     for name, running in zip(("london", "paris"), both, strict=True):
         settings = {
-            "ADDR": running.cluster.nodes[0].api_address, "CACERT": running.cluster.ca_file, "TOKEN": running.token,
-        }  # fmt: skip
+            "ADDR": running.cluster.nodes[0].api_address,
+            "CACERT": running.cluster.ca_file,
+            "TOKEN": running.token,
+        }
         (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
     (folder / "paris-keys.txt").write_text("\n".join(both[1].shares) + "\n")
     functions = re.findall(r"^(?:at|london|paris)\(\) .*$", PAGE, re.MULTILINE)
@@ -47,8 +49,13 @@ def paste(both: tuple[Running, Running], tmp_path_factory: pytest.TempPathFactor
     def run(lines: str) -> str:
         pasted = subprocess.run(
             ["bash", "-e", "-o", "pipefail", "-c", "\n".join([*functions, lines])],
-            cwd=folder, env=environment, capture_output=True, text=True, timeout=120, check=False,
-        )  # fmt: skip
+            cwd=folder,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
         assert pasted.returncode == 0, f"{lines}\n{pasted.stdout}\n{pasted.stderr}"
         return pasted.stdout
 

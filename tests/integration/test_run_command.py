@@ -23,13 +23,19 @@ def _secrets(running: Running) -> None:
 
 def command(running: Running, home: Path, *words: str, **environment: str) -> subprocess.Popen[str]:
     known = {
-        "HOME": str(home), "HOLDFAST_CACERT": str(running.cluster.ca_file), "HOLDFAST_TOKEN": running.token,
+        "HOME": str(home),
+        "HOLDFAST_CACERT": str(running.cluster.ca_file),
+        "HOLDFAST_TOKEN": running.token,
         "HOLDFAST_ADDR": ",".join(running.cluster.addresses),
-    }  # fmt: skip
+    }
     return subprocess.Popen(
-        [sys.executable, "-m", "holdfast.client.cli.main", "run", *words], env={**os.environ, **known, **environment},
-        text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    )  # fmt: skip
+        [sys.executable, "-m", "holdfast.client.cli.main", "run", *words],
+        env={**os.environ, **known, **environment},
+        text=True,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    )
 
 
 def test_a_program_takes_the_place_of_the_command_with_secrets_in_its_environment(
@@ -43,8 +49,12 @@ def test_a_program_takes_the_place_of_the_command_with_secrets_in_its_environmen
     found = json.loads(out)
     assert (process.returncode, told) == (7, "")
     assert {name: found[name] for name in ("USER_NAME", "PASSWORD", "PORTS", "PGPASSWORD", "DB")} == {
-        "USER_NAME": "ada", "PASSWORD": "one", "PORTS": "[1,2]", "PGPASSWORD": "one", "DB": "ada",
-    }  # fmt: skip
+        "USER_NAME": "ada",
+        "PASSWORD": "one",
+        "PORTS": "[1,2]",
+        "PGPASSWORD": "one",
+        "DB": "ada",
+    }
 
 
 @pytest.mark.parametrize(
@@ -179,9 +189,13 @@ print(len(got), "signals")
 def test_a_key_of_the_terminal_reaches_the_program_once(running: Running, tmp_path: Path) -> None:
     words = ["run", "-secret=secret/run/db", "-on-change=restart", "--", sys.executable, "-c", COUNTS]
     environment = {
-        "HOME": str(tmp_path), "HOLDFAST_CACERT": str(running.cluster.ca_file), "HOLDFAST_TOKEN": running.token,
-        "HOLDFAST_ADDR": ",".join(running.cluster.addresses), "PATH": os.environ["PATH"], "TERM": "dumb",
-    }  # fmt: skip
+        "HOME": str(tmp_path),
+        "HOLDFAST_CACERT": str(running.cluster.ca_file),
+        "HOLDFAST_TOKEN": running.token,
+        "HOLDFAST_ADDR": ",".join(running.cluster.addresses),
+        "PATH": os.environ["PATH"],
+        "TERM": "dumb",
+    }
     command = ["setsid", "-cw", sys.executable, "-m", "holdfast.client.cli.main", *words]
     code, shown = typed(command, environment, [*[("press a key", "\x03")] * 5, ("done", "")])
     assert (code, "5 signals" in shown) == (0, True), shown

@@ -25,9 +25,12 @@ def _secrets(running: Running) -> None:
 
 def environment_of(running: Running, home: Path) -> dict[str, str]:
     return {
-        **os.environ, "HOME": str(home), "HOLDFAST_CACERT": str(running.cluster.ca_file),
-        "HOLDFAST_TOKEN": running.token, "HOLDFAST_ADDR": ",".join(running.cluster.addresses),
-    }  # fmt: skip
+        **os.environ,
+        "HOME": str(home),
+        "HOLDFAST_CACERT": str(running.cluster.ca_file),
+        "HOLDFAST_TOKEN": running.token,
+        "HOLDFAST_ADDR": ",".join(running.cluster.addresses),
+    }
 
 
 @contextmanager
@@ -113,9 +116,13 @@ exec { command = ["grep", "SigIgn", "/proc/self/status"] }
 """)
     command = [sys.executable, "-m", "holdfast.client.cli.main", "agent", f"-config={tmp_path}/agent.hcl"]
     done = subprocess.run(
-        ["nohup", *command], env=environment_of(running, tmp_path), stdin=subprocess.DEVNULL, capture_output=True,
-        text=True, check=True,
-    )  # fmt: skip
+        ["nohup", *command],
+        env=environment_of(running, tmp_path),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     plain = subprocess.run(["nohup", "grep", "SigIgn", "/proc/self/status"], capture_output=True, text=True, check=True)
     assert done.stdout == plain.stdout
 

@@ -71,10 +71,14 @@ def login_at(folder: Path, port: int) -> Login:
     def login(certificate: str, command: str = "echo in", user: str = ME) -> subprocess.CompletedProcess[str]:
         (folder / "me-cert.pub").write_text(certificate)
         options = {
-            "BatchMode": "yes", "IdentitiesOnly": "yes", "IdentityAgent": "none", "StrictHostKeyChecking": "yes",
-            "UserKnownHostsFile": f"{folder}/known_hosts", "GlobalKnownHostsFile": "none",
+            "BatchMode": "yes",
+            "IdentitiesOnly": "yes",
+            "IdentityAgent": "none",
+            "StrictHostKeyChecking": "yes",
+            "UserKnownHostsFile": f"{folder}/known_hosts",
+            "GlobalKnownHostsFile": "none",
             "HostKeyAlias": "node.example.com",
-        }  # fmt: skip
+        }
         flags = [word for name, value in options.items() for word in ("-o", f"{name}={value}")]
         return subprocess.run(
             ["ssh", "-F", "none", *flags, "-i", f"{folder}/me", "-p", str(port), f"{user}@127.0.0.1", command],

@@ -22,16 +22,25 @@ def test_what_terraform_manages_is_as_it_says(running: Running, tmp_path: Path) 
     mirror = f'provider_installation {{\n  filesystem_mirror {{\n    path = "{plugins}"\n  }}\n}}\n'
     (tmp_path / "terraformrc").write_text(mirror)
     environment = {
-        "PATH": os.environ["PATH"], "HOME": str(tmp_path), "TF_CLI_CONFIG_FILE": str(tmp_path / "terraformrc"),
-        "CHECKPOINT_DISABLE": "1", "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
-        "VAULT_CACERT": str(running.cluster.ca_file.resolve()), "VAULT_TOKEN": running.token,
-    }  # fmt: skip
+        "PATH": os.environ["PATH"],
+        "HOME": str(tmp_path),
+        "TF_CLI_CONFIG_FILE": str(tmp_path / "terraformrc"),
+        "CHECKPOINT_DISABLE": "1",
+        "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
+        "VAULT_CACERT": str(running.cluster.ca_file.resolve()),
+        "VAULT_TOKEN": running.token,
+    }
 
     def terraform(*words: str) -> str:
         ended = subprocess.run(
-            [require("terraform"), *words], env=environment, cwd=tmp_path, capture_output=True, text=True,
-            timeout=300, check=False,
-        )  # fmt: skip
+            [require("terraform"), *words],
+            env=environment,
+            cwd=tmp_path,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
         assert ended.returncode == 0, (words, ended.stdout[-8000:], ended.stderr[-8000:])
         return ended.stdout
 

@@ -34,9 +34,14 @@ def test_every_node_reads_at_once_what_any_node_wrote(running: Running) -> None:
 
 def test_every_kind_of_value_survives_the_round_trip_through_every_node(running: Running) -> None:
     data = {
-        "big": 2**80, "negative": -(2**63) - 1, "float": 0.1, "nested": {"list": [1, None, True, {"ü": "✓"}]},
-        "empty": {}, "text": "line\nbreak\u0000\u2028", "": "an empty name",
-    }  # fmt: skip
+        "big": 2**80,
+        "negative": -(2**63) - 1,
+        "float": 0.1,
+        "nested": {"list": [1, None, True, {"ü": "✓"}]},
+        "empty": {},
+        "text": "line\nbreak\u0000\u2028",
+        "": "an empty name",
+    }
     for node in running.cluster.nodes:
         with running.client(node.api_address) as client:
             client.kv.put("exact", data)

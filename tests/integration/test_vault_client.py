@@ -213,8 +213,9 @@ def test_a_follower_sends_to_the_leader_who_asks_for_that(clients) -> None:
             verify=follower.session.verify,
         )
         assert (answer.status_code, answer.headers.get("location")) == (
-            307, f"{leader.url}/v1/secret/data/a?version=1",
-        )  # fmt: skip
+            307,
+            f"{leader.url}/v1/secret/data/a?version=1",
+        )
 
     eventually_passes(sent, "a follower names the leader")
 

@@ -30,9 +30,13 @@ def test_a_client_finds_everything_where_vault_has_it(client: str) -> None:
         addresses = " ".join(f"https://{node.api_address}" for node in cluster.nodes)
         environment = {**os.environ, "VAULT_ADDRS": addresses, "VAULT_CACERT": str(cluster.ca_file.resolve())}
         with subprocess.Popen(
-            command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            command,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             text=True,
-        ) as story:  # fmt: skip
+        ) as story:
             assert story.stdin is not None
             assert story.stdout is not None
             assert story.stderr is not None

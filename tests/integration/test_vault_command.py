@@ -37,9 +37,15 @@ class Vault:
     def __call__(self, line: str, *words: str, code: int = 0, stdin: str = "", **environment: str) -> str:
         """What a line prints: its answer, else what it says on standard error."""
         ended = subprocess.run(
-            [self._command, *line.split(), *words], env=self.environment | environment, cwd=self.environment["HOME"],
-            input=stdin, capture_output=True, text=True, timeout=90, check=False,
-        )  # fmt: skip
+            [self._command, *line.split(), *words],
+            env=self.environment | environment,
+            cwd=self.environment["HOME"],
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=90,
+            check=False,
+        )
         assert ended.returncode == code, (line, words, ended)
         return (ended.stdout or ended.stderr).strip()
 
@@ -47,9 +53,13 @@ class Vault:
     def begun(self, line: str, log: IO[str]) -> Iterator[subprocess.Popen[str]]:
         """A command that runs until it is ended."""
         with subprocess.Popen(
-            [self._command, *line.split()], env=self.environment, cwd=self.environment["HOME"], stdout=log, stderr=log,
+            [self._command, *line.split()],
+            env=self.environment,
+            cwd=self.environment["HOME"],
+            stdout=log,
+            stderr=log,
             text=True,
-        ) as process:  # fmt: skip
+        ) as process:
             try:
                 yield process
             finally:

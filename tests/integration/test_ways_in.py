@@ -36,9 +36,14 @@ class Phone:
         data = from_url(url)
         self.owner = owner
         self._key = Key(
-            secret=secret_of(data["key"], "url"), issuer="", account_name="", algorithm="SHA1", digits=6, period_s=30,
+            secret=secret_of(data["key"], "url"),
+            issuer="",
+            account_name="",
+            algorithm="SHA1",
+            digits=6,
+            period_s=30,
             skew=1,
-        )  # fmt: skip
+        )
         self._shown = 0
 
     def code(self) -> str:
@@ -199,9 +204,13 @@ def test_an_application_logs_people_in_by_a_standard_client(running: Running, ho
         url = url.replace("?", "?redirect_uri=https://elsewhere.example/&", 1)  # the code goes where the server checked
         page = str(Path(__file__).parents[1] / "clients/node/login_page.js")
         ended = subprocess.run(
-            ["node", page, url, phone.owner, PASSWORD, phone.code()], capture_output=True, text=True, timeout=60,
-            env={"PATH": os.environ["PATH"], "NODE_EXTRA_CA_CERTS": ca}, check=False,
-        )  # fmt: skip
+            ["node", page, url, phone.owner, PASSWORD, phone.code()],
+            capture_output=True,
+            text=True,
+            timeout=60,
+            env={"PATH": os.environ["PATH"], "NODE_EXTRA_CA_CERTS": ca},
+            check=False,
+        )
         assert ended.stdout.startswith(uri), ended
         back = ended.stdout.strip()
         token = session.fetch_token(
@@ -236,9 +245,13 @@ def test_approval_by_vaults_command(running: Running, holdfast: Holdfast, tmp_pa
 
     def vault(name: str, *words: str, code: int = 0) -> str:
         ended = subprocess.run(
-            [vault_command(), *words], env=environment | {"VAULT_TOKEN": tokens[name]["client_token"]},
-            capture_output=True, text=True, timeout=60, check=False,
-        )  # fmt: skip
+            [vault_command(), *words],
+            env=environment | {"VAULT_TOKEN": tokens[name]["client_token"]},
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
         assert ended.returncode == code, ended
         return ended.stdout or ended.stderr
 

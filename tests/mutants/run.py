@@ -79,9 +79,14 @@ class Copy:
         command += ["--timeout", str(TIMEOUT_S // 3), *tests]
         try:
             ran = subprocess.run(
-                command, cwd=self.root, env=self._environment, capture_output=True, text=True, timeout=TIMEOUT_S,
+                command,
+                cwd=self.root,
+                env=self._environment,
+                capture_output=True,
+                text=True,
+                timeout=TIMEOUT_S,
                 check=False,
-            )  # fmt: skip
+            )
         except subprocess.TimeoutExpired:
             return f"{tests[0]} (did not end in {TIMEOUT_S} s)"
         if ran.returncode == PASSED:
@@ -155,7 +160,7 @@ def show(verdict: Verdict) -> None:
 
 
 def main() -> int:
-    """See the module."""
+    """Apply each selected mutant, run its tests and return the exit status."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", default="", help="parts of names, separated by commas")
     parser.add_argument("--each", action="store_true", help="ask the scenes and the simulation on their own, too")

@@ -42,9 +42,15 @@ class Life:
         self.reads = 0
         self._writes = True
         self.world = World(
-            seed, initial="abc", pool="abc", limits=SMALL, clock_spread=CLOCK_SPREAD, on_start=self._started,
-            released="ab" if seed % 4 == 3 else "", tolerances_s=tolerances_s,
-        )  # fmt: skip
+            seed,
+            initial="abc",
+            pool="abc",
+            limits=SMALL,
+            clock_spread=CLOCK_SPREAD,
+            on_start=self._started,
+            released="ab" if seed % 4 == 3 else "",
+            tolerances_s=tolerances_s,
+        )
         self._random = self.world.random
         self.world.after(0.0, self._use)
 
@@ -180,10 +186,12 @@ def reads_see_what_happens_to_be_applied(patch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     "broken",
     [
-        leases_outlive_their_time, restarted_voters_vote_at_once, reads_see_what_happens_to_be_applied,
+        leases_outlive_their_time,
+        restarted_voters_vote_at_once,
+        reads_see_what_happens_to_be_applied,
         a_leader_keeps_its_lease_when_it_asks_a_successor_to_stand,
     ],
-)  # fmt: skip
+)
 def test_a_broken_lease_is_seen(broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
     broken(monkeypatch)
     with pytest.raises(Violation):  # noqa: PT012 - which seed sees it is open

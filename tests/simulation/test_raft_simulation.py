@@ -48,7 +48,7 @@ def test_a_seed_lives_the_same_life_in_every_process() -> None:
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": os.pathsep.join(sys.path)}
         done = subprocess.run(
             [sys.executable, "-c", TRACE], env=environment, capture_output=True, text=True, check=True
-        )  # fmt: skip
+        )
         digests.append(done.stdout.strip())
     assert digests[0] == digests[1]
     assert len(digests[0]) == 32

@@ -39,7 +39,7 @@ def der(text: str) -> bytes:
 
 
 class AcmeClient:
-    """See the module. directory: below the mount."""
+    """An ACME client for a CoreNode. directory: the path of the ACME directory, relative to the mount."""
 
     def __init__(self, node: CoreNode, directory: str = "acme", base: str = BASE) -> None:
         self.node, self.directory, self.base = node, f"{base}/{directory}", base

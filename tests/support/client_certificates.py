@@ -42,9 +42,14 @@ class Authority:
         return self.held.pem
 
     def issue(
-        self, common_name: str = "web-1", *, unit: str = "", names: Sequence[x509.GeneralName] = (), days: int = 30,
+        self,
+        common_name: str = "web-1",
+        *,
+        unit: str = "",
+        names: Sequence[x509.GeneralName] = (),
+        days: int = 30,
         more: Sequence[x509.ExtensionType] = (),
-    ) -> Held:  # fmt: skip
+    ) -> Held:
         """A client's certificate."""
         said = [x509.SubjectAlternativeName(names)] if names else []
         return self._sign(name(common_name, unit), self, (*said, *more), days)

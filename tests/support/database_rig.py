@@ -13,7 +13,7 @@ from holdfast.engines.database.drivers import Connections
 
 
 class DatabaseRig(MountedRig):
-    """See the module."""
+    """A node with the database engine mounted."""
 
     def __init__(self, connections: Connections | None = None, consensus: LocalConsensus | None = None) -> None:
         super().__init__(DatabaseEngine(connections), consensus)

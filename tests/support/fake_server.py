@@ -433,9 +433,13 @@ class FakeNode:
         self, _request: replica_pb2.ReplicaStateRequest, _metadata: dict[str, str]
     ) -> replica_pb2.ReplicaStateResponse:
         return replica_pb2.ReplicaStateResponse(
-            node_id="node-1", applied_index=40, state_digest=b"s" * 16, log_digest=b"l" * 16, compared_index=38,
+            node_id="node-1",
+            applied_index=40,
+            state_digest=b"s" * 16,
+            log_digest=b"l" * 16,
+            compared_index=38,
             differing=["node-3"],
-        )  # fmt: skip
+        )
 
 
 class _Handler(grpc.GenericRpcHandler):

@@ -123,9 +123,16 @@ class FrontEndNode:
         self.runtime = runtime = Runtime(random_bytes=stream(consensus.node_id), on_fatal=self.fatal.append)
         self.seal = SealManager(consensus, runtime=runtime)
         self.sealing = Sealing(
-            SealSettings(), node_id=consensus.node_id, seal=self.seal, consensus=consensus, calls=self.port,
-            metrics=self.metrics, event=lambda _name, **_data: None, trusts=trusts_everybody, runtime=runtime,
-        )  # fmt: skip
+            SealSettings(),
+            node_id=consensus.node_id,
+            seal=self.seal,
+            consensus=consensus,
+            calls=self.port,
+            metrics=self.metrics,
+            event=lambda _name, **_data: None,
+            trusts=trusts_everybody,
+            runtime=runtime,
+        )
         self.admitted: list[str] = []
         self.events: list[tuple[str, dict[str, Any]]] = []
         self.core = Core(
@@ -140,9 +147,13 @@ class FrontEndNode:
             lease_quotas=LeaseQuotas(consensus, barrier=lambda: self.seal.barrier, runtime=runtime),
         )
         self.watches = Watches(
-            consensus, access=self.core.access, subject=WatchedSecrets(), barrier=lambda: self.seal.barrier,
-            watches_max=10, runtime=runtime,
-        )  # fmt: skip
+            consensus,
+            access=self.core.access,
+            subject=WatchedSecrets(),
+            barrier=lambda: self.seal.barrier,
+            watches_max=10,
+            runtime=runtime,
+        )
         serve_forwarded(self.port, self.core.handle, self.fatal.append)
         counter = itertools.count(1)
         self.interceptor = Interceptor(
@@ -164,25 +175,39 @@ class FrontEndNode:
         consensus, runtime, nobody = self.consensus, self.runtime, cast("Any", None)
         return [
             *SealPaths(
-                version="test", consensus=consensus, seal=self.seal, unseal_members=self.sealing.unseal_members,
-                seal_providers=lambda: self.sealing.providers.statuses, on_quorum_return="manual",
-                bootstrap=lambda txn: self.core.bootstrap(txn), health=self.health, reminder=str, runtime=runtime,
+                version="test",
+                consensus=consensus,
+                seal=self.seal,
+                unseal_members=self.sealing.unseal_members,
+                seal_providers=lambda: self.sealing.providers.statuses,
+                on_quorum_return="manual",
+                bootstrap=lambda txn: self.core.bootstrap(txn),
+                health=self.health,
+                reminder=str,
+                runtime=runtime,
             ).mounts(),
             *KeyPaths(
-                consensus=consensus, seal=self.seal, make_token=lambda txn: self.core.create_root_token(txn),
-                recover=self.sealing.recover_root_key, root_rotation=self.sealing.root_rotation,
+                consensus=consensus,
+                seal=self.seal,
+                make_token=lambda txn: self.core.create_root_token(txn),
+                recover=self.sealing.recover_root_key,
+                root_rotation=self.sealing.root_rotation,
                 event=lambda name, **facts: self.events.append((name, facts)),
                 runtime=runtime,
             ).mounts(),
             *SealProviderPaths(
-                consensus.node_id, consensus=consensus, calls=self.port, wraps=self.sealing.wraps,
-                manager=self.sealing.providers, runtime=runtime,
+                consensus.node_id,
+                consensus=consensus,
+                calls=self.port,
+                wraps=self.sealing.wraps,
+                manager=self.sealing.providers,
+                runtime=runtime,
             ).mounts(),
             *RaftPaths(consensus, nobody, admitted=self.admit, runtime=runtime).mounts(),
             *LeadershipPaths(consensus, folder=Path(), runtime=runtime).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
             *ObservingPaths(nobody, self.metrics, runtime, lambda: self.interceptor.calls_in_progress()).mounts(),
-        ]  # fmt: skip
+        ]
 
     async def admit(self, node_id: str) -> None:
         self.admitted.append(node_id)

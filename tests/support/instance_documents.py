@@ -37,9 +37,15 @@ class Vouching:
 def text_of(instance: str, **said: str) -> bytes:
     """A document."""
     about = {
-        "instanceId": instance, "accountId": ACCOUNT, "region": REGION, "imageId": "ami-1",
-        "pendingTime": "2026-01-02T03:04:05Z", "architecture": "arm64", "kernelId": None, **said,
-    }  # fmt: skip
+        "instanceId": instance,
+        "accountId": ACCOUNT,
+        "region": REGION,
+        "imageId": "ami-1",
+        "pendingTime": "2026-01-02T03:04:05Z",
+        "architecture": "arm64",
+        "kernelId": None,
+        **said,
+    }
     return json.dumps(about, indent=2).encode()
 
 

@@ -28,9 +28,14 @@ class Kerberos:
         name, *words = command.split()
         program = require(name)
         ended = subprocess.run(
-            [program, *words], env={**os.environ, **self.environment}, input=stdin, capture_output=True, text=True,
-            timeout=60, check=False,
-        )  # fmt: skip
+            [program, *words],
+            env={**os.environ, **self.environment},
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
         assert ended.returncode == 0, (command, ended.stderr)
         return ended.stdout
 
@@ -67,9 +72,10 @@ def kerberos(folder: Path) -> Iterator[Kerberos]:
  }}
 """)
     environment = {
-        "KRB5_CONFIG": str(settings), "KRB5_KDC_PROFILE": str(folder / "kdc.conf"),
+        "KRB5_CONFIG": str(settings),
+        "KRB5_KDC_PROFILE": str(folder / "kdc.conf"),
         "KRB5CCNAME": f"FILE:{folder}/tickets",
-    }  # fmt: skip
+    }
     found = Kerberos(environment, b"", settings)
     found.run("kdb5_util create -s -P master -r EXAMPLE.COM")
     for person in ("ada", "ada/admin"):

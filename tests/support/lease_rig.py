@@ -37,7 +37,7 @@ def _fatal(error: Exception) -> None:
 
 
 class LeaseRig:
-    """See the module."""
+    """A node with the test lease engine and an expiration manager that the test advances."""
 
     def __init__(self, engine: Engine | None = None, consensus: LocalConsensus | None = None) -> None:
         self.engine = engine or LeaseEngine()

@@ -50,8 +50,10 @@ async def sender(directory: Path, network: PeerNetwork, loop: str) -> None:
     await network.start()
     child = subprocess.Popen(  # noqa: ASYNC220  once, before anything is measured
         [sys.executable, __file__, loop, str(directory), network.address],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-    )  # fmt: skip
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     assert child.stdout is not None
     address = await asyncio.get_running_loop().run_in_executor(None, child.stdout.readline)
     network.set_peers({"node-2": address.strip()})

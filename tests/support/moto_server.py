@@ -40,11 +40,14 @@ class MotoServer:
     def client(self, service: str, key: str = "", secret: str = "", token: str | None = None) -> Any:
         """boto3's client for a service of it. key, secret, token: of whom, if not of the one who owns it."""
         return boto3.session.Session().client(
-            service, endpoint_url=self.endpoint, region_name=REGION,
+            service,
+            endpoint_url=self.endpoint,
+            region_name=REGION,
             aws_access_key_id=key or ENVIRONMENT["AWS_ACCESS_KEY_ID"],
-            aws_secret_access_key=secret or ENVIRONMENT["AWS_SECRET_ACCESS_KEY"], aws_session_token=token,
+            aws_secret_access_key=secret or ENVIRONMENT["AWS_SECRET_ACCESS_KEY"],
+            aws_session_token=token,
             config=Config(read_timeout=240),  # who sends again what is being done has it done twice
-        )  # fmt: skip
+        )
 
 
 @contextlib.contextmanager

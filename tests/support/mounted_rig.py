@@ -15,7 +15,7 @@ from holdfast.core.plugin import Engine
 
 
 class MountedRig(LeaseRig):
-    """See the module."""
+    """A node with one secrets engine mounted, whose periodic work the test advances."""
 
     def __init__(self, engine: Engine, consensus: LocalConsensus | None = None) -> None:
         super().__init__(engine, consensus)

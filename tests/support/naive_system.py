@@ -35,7 +35,7 @@ TOKEN_MEMBERS = ("policies", "ttl", "explicit_max_ttl", "num_uses", "no_parent",
 
 
 class Model(Gate):
-    """See the module. written: the rules of every text of a policy that may be written."""
+    """A reference model of the core in dictionaries. written: the rules of each policy text that may be written."""
 
     def __init__(self, now: float, written: dict[str, Rules]) -> None:
         super().__init__(now)

@@ -33,8 +33,10 @@ PATIENCE_S = 20.0
 def patient(**limits: Any) -> PeerLimits:
     """Limits by which no session ends because this machine is busy."""
     patience = {
-        "connect_timeout_s": PATIENCE_S, "handshake_timeout_s": PATIENCE_S, "user_timeout_ms": int(PATIENCE_S * 1000)
-    }  # fmt: skip
+        "connect_timeout_s": PATIENCE_S,
+        "handshake_timeout_s": PATIENCE_S,
+        "user_timeout_ms": int(PATIENCE_S * 1000),
+    }
     return PeerLimits(**patience | limits)
 
 

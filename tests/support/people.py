@@ -61,9 +61,14 @@ class People:
         asked = {"method_id": method, "entity_id": self.entities[name]}
         data = from_url((await node.ask("update", "identity/mfa/method/totp/admin-generate", asked))["url"])
         return method, Key(
-            secret=secret_of(data["key"], "url"), issuer="", account_name="", algorithm="SHA1", digits=6, period_s=30,
+            secret=secret_of(data["key"], "url"),
+            issuer="",
+            account_name="",
+            algorithm="SHA1",
+            digits=6,
+            period_s=30,
             skew=1,
-        )  # fmt: skip
+        )
 
 
 async def people(*system: SystemMount, **more: Any) -> People:

@@ -23,9 +23,13 @@ def authority(common_name: str) -> tuple[str, str]:
     """An authority's certificate and its key, in PEM."""
     private = keys.new_key("ec", 256)
     plan = certificates.CertificateTemplate(
-        public=keys.public_of(private), subject=certificates.Subject(common_name=common_name), serial=17,
-        not_before=1_700_000_000, not_after=2_100_000_000, authority=True,
-    )  # fmt: skip
+        public=keys.public_of(private),
+        subject=certificates.Subject(common_name=common_name),
+        serial=17,
+        not_before=1_700_000_000,
+        not_after=2_100_000_000,
+        authority=True,
+    )
     made = certificates.sign(plan, certificates.SigningCa(private=private))
     return forms.pem(made), keys.export_private_key(private, pem=True, pkcs8=True).decode()
 

@@ -104,9 +104,14 @@ class ByProcess:
 
     def _run(self, operation: Literal["wrap", "unwrap"], data: bytes, binding: Binding) -> bytes:
         order = ProviderRequest(
-            name="one", type=self._kind, parameters=self._parameters, credentials=self._credentials,
-            operation=operation, data=data, binding=binding,
-        )  # fmt: skip
+            name="one",
+            type=self._kind,
+            parameters=self._parameters,
+            credentials=self._credentials,
+            operation=operation,
+            data=data,
+            binding=binding,
+        )
         return asyncio.run(self._processes.run(order))
 
 

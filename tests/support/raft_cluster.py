@@ -133,9 +133,10 @@ class LoopCluster:
     def runtime(self, node_id: str) -> Runtime:
         """What a node is given of the outside world."""
         return Runtime(
-            monotonic=asyncio.get_running_loop().time, rng=random.Random(node_id),
+            monotonic=asyncio.get_running_loop().time,
+            rng=random.Random(node_id),
             on_fatal=lambda error: self.fatal.__setitem__(node_id, error),
-        )  # fmt: skip
+        )
 
     async def start_all(self) -> None:
         for member in self.initial:

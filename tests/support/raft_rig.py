@@ -247,10 +247,17 @@ class Alone:
         self.hear(
             sender,
             Append(
-                term=term, prev_index=previous.index, prev_term=previous.term, prev_digest=previous.digest,
-                commit=commit, stamp=1, trim=0, quorum_age_ms=0, entries=tuple(entries),
+                term=term,
+                prev_index=previous.index,
+                prev_term=previous.term,
+                prev_digest=previous.digest,
+                commit=commit,
+                stamp=1,
+                trim=0,
+                quorum_age_ms=0,
+                entries=tuple(entries),
             ),
-        )  # fmt: skip
+        )
 
     def prove_contact(self, leader: str = "b") -> None:
         """Answer the question with which a follower makes sure that what it hears is not old."""

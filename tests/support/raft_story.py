@@ -36,14 +36,31 @@ RUNS_S = 0.3
 """How long a process that was stopped must have run before it counts as running."""
 
 SMALL = Limits(
-    log_tail=8, log_tail_bytes=2000, log_lag=20, log_lag_bytes=5000, uncommitted_bytes=10_000, trim_step=5,
-    trim_step_bytes=1000, trim_max=40, group_count=4, append_bytes=200, window_messages=4, apply_entries=3,
-    snapshot_chunk_bytes=500, snapshot_window_bytes=2000,
-)  # fmt: skip
+    log_tail=8,
+    log_tail_bytes=2000,
+    log_lag=20,
+    log_lag_bytes=5000,
+    uncommitted_bytes=10_000,
+    trim_step=5,
+    trim_step_bytes=1000,
+    trim_max=40,
+    group_count=4,
+    append_bytes=200,
+    window_messages=4,
+    apply_entries=3,
+    snapshot_chunk_bytes=500,
+    snapshot_window_bytes=2000,
+)
 TIMES = Timing(
-    snapshot_bytes_per_s=60_000, snapshot_retry_s=0.15, snapshot_keep_s=1.0, snapshot_turn_s=0.5, away_s=0.4,
-    disk_stall_s=0.6, state_compare_s=0.1, scrub_interval_s=0.7,
-)  # fmt: skip
+    snapshot_bytes_per_s=60_000,
+    snapshot_retry_s=0.15,
+    snapshot_keep_s=1.0,
+    snapshot_turn_s=0.5,
+    away_s=0.4,
+    disk_stall_s=0.6,
+    state_compare_s=0.1,
+    scrub_interval_s=0.7,
+)
 
 
 class Story:

@@ -126,9 +126,13 @@ class World:
         self.pool = pool
         self.limits = limits
         self.timing = timing or Timing(
-            snapshot_bytes_per_s=60_000, snapshot_retry_s=0.15, snapshot_keep_s=1.0, away_s=0.4,
-            state_compare_s=0.1, scrub_interval_s=0.7,
-        )  # fmt: skip
+            snapshot_bytes_per_s=60_000,
+            snapshot_retry_s=0.15,
+            snapshot_keep_s=1.0,
+            away_s=0.4,
+            state_compare_s=0.1,
+            scrub_interval_s=0.7,
+        )
         self.clock_spread = clock_spread
         self.tolerances_s = tolerances_s
         self.on_start = on_start

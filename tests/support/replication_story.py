@@ -35,7 +35,7 @@ class Written:
 
 
 class Story:
-    """See the module. seen: what happened, counted."""
+    """One simulation run of two replicating clusters. seen: event counts."""
 
     def __init__(self, seed: int, a: ReplicatingCluster, b: ReplicatingCluster) -> None:
         self.random = random.Random(seed)

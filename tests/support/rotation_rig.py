@@ -9,7 +9,7 @@ from holdfast.engines.kv import KvEngine
 
 
 class RotationRig:
-    """See the module. What is asked is below the mount `secret/`."""
+    """An in-memory node that rotates secrets. Request paths are relative to the mount `secret/`."""
 
     def __init__(self, databases: Any = None) -> None:
         self.node = CoreNode()

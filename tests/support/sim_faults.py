@@ -40,8 +40,10 @@ class Faults:
         self.active = False
         self.restores: list[Restore] = []
         weights = {
-            **_FAULTS, **(_MEMBER_FAULTS if members_change else {}), **(_LASTING_FAULTS if lasting else {}),
-        }  # fmt: skip
+            **_FAULTS,
+            **(_MEMBER_FAULTS if members_change else {}),
+            **(_LASTING_FAULTS if lasting else {}),
+        }
         kinds = [kind for kind in weights if kind in _ALWAYS or self._random.random() < 0.7]
         self._kinds = [kind for kind in kinds for _ in range(weights[kind])]
 

@@ -44,15 +44,19 @@ class SoftHsm:
         """only: "ENCRYPT" or "DECRYPT", for a key that may do nothing else."""
         subprocess.run(
             [sys.executable, "-c", _MAKE_KEY, self.module, self.token, PIN, label, only],
-            env={**os.environ, **self.environment}, check=True,
-        )  # fmt: skip
+            env={**os.environ, **self.environment},
+            check=True,
+        )
 
     def locked_keys(self, prefix: str) -> list[bool]:
         """Of each key whose label begins so: whether nobody can read it, nor the secret beside it."""
         asked = subprocess.run(
             [sys.executable, "-c", _LOCKED, self.module, self.token, PIN, prefix],
-            env={**os.environ, **self.environment}, check=True, capture_output=True, text=True,
-        )  # fmt: skip
+            env={**os.environ, **self.environment},
+            check=True,
+            capture_output=True,
+            text=True,
+        )
         found: dict[str, bool] = {}
         for which, locked in (line.split() for line in asked.stdout.splitlines()):
             found[which] = found.get(which, True) and locked == "True"
@@ -69,8 +73,10 @@ def make_softhsm(folder: Path, *, token: str = "holdfast", key: str = "seal") ->
     environment = {"SOFTHSM2_CONF": str(conf)}
     subprocess.run(
         ["softhsm2-util", "--init-token", "--free", "--label", token, "--pin", PIN, "--so-pin", SO_PIN],
-        env={**os.environ, **environment}, check=True, capture_output=True,
-    )  # fmt: skip
+        env={**os.environ, **environment},
+        check=True,
+        capture_output=True,
+    )
     hsm = SoftHsm(module, token, key, environment, tokens)
     hsm.make_key(key)
     return hsm

@@ -105,9 +105,13 @@ def _audit_device(port: int, ca: Path) -> None:
 
 def _transit_seal(port: int, ca: Path) -> None:
     TransitProvider(
-        address=f"https://127.0.0.1:{port}", mount="transit", key="key", namespace="",
-        token_file=_private_file(ca, "token"), ca_file=str(ca),
-    ).wrap(b"key", _BINDING)  # fmt: skip
+        address=f"https://127.0.0.1:{port}",
+        mount="transit",
+        key="key",
+        namespace="",
+        token_file=_private_file(ca, "token"),
+        ca_file=str(ca),
+    ).wrap(b"key", _BINDING)
 
 
 def _azure_seal(port: int, ca: Path) -> None:

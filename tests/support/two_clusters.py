@@ -119,9 +119,13 @@ class ReplicatingCluster(LoopCluster):
         end = End(self.world, self.name, node_id)
         self.world.ends[self.name, node_id] = end
         part = Replication(
-            raft, end, authority=self.name, on_change=lambda: None, on_failure=self.failed.append,
+            raft,
+            end,
+            authority=self.name,
+            on_change=lambda: None,
+            on_failure=self.failed.append,
             runtime=self.runtime(node_id),
-        )  # fmt: skip
+        )
         self.parts[node_id] = part
         part.start()
         return raft
@@ -140,9 +144,15 @@ class ReplicatingCluster(LoopCluster):
         """Start, and make what stands for the cluster's keys."""
         await self.start_all()
         config = SealConfig(
-            cluster_id=f"id of {self.name}", cluster_name=self.name, created_ms=0, set_id=b"1234", shares=1,
-            threshold=1, check_value=b"12345678", wrapped_root_key=bytes(61),
-        )  # fmt: skip
+            cluster_id=f"id of {self.name}",
+            cluster_name=self.name,
+            created_ms=0,
+            set_id=b"1234",
+            shares=1,
+            threshold=1,
+            check_value=b"12345678",
+            wrapped_root_key=bytes(61),
+        )
         keys = Batch(puts=(Put(SEAL_KEY, encode_config(config)), Put(KEYRING_KEY, b"\x01 the keys")))
         assert isinstance(await (await self.leader()).propose(keys, timeout_s=10), Applied)
 

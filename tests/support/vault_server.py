@@ -42,9 +42,12 @@ def vault_server() -> Iterator[VaultServer]:
         environment = {"HOME": home, "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={LOOPBACK}:{port}", "-dev-no-store-token"]
         process = subprocess.Popen(
-            [vault_command(), "server", *flags], env=environment, cwd=home,
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-        )  # fmt: skip
+            [vault_command(), "server", *flags],
+            env=environment,
+            cwd=home,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+        )
         try:
             client = hvac.Client(url=f"http://{LOOPBACK}:{port}", token=TOKEN)
             end = time.monotonic() + 60

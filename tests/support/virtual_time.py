@@ -27,7 +27,7 @@ class _Skipping(selectors.SelectSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """See the module."""
+    """An event loop whose clock jumps to the next timer when no task is ready."""
 
     def __init__(self) -> None:
         self._skipping = _Skipping()

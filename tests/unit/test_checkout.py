@@ -19,8 +19,12 @@ def test_a_breakpoint_that_an_editor_sets_is_hit(tmp_path: Path) -> None:
     typed = ["-c", f"break {file}:{line}", "-c", "continue", "-c", "p 'message is ' + message"]
     ran = subprocess.run(
         [sys.executable, "-m", "pdb", *typed, program],
-        input="quit\n", capture_output=True, text=True, timeout=60, check=False,
-    )  # fmt: skip
+        input="quit\n",
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert f"> {file}(" in ran.stdout, ran.stdout + ran.stderr
     assert "message is nothing there" in ran.stdout
 
@@ -53,8 +57,12 @@ def test_a_checkout_without_links_says_so(without_links: Path) -> None:
 def test_no_package_is_built_from_a_checkout_without_links(without_links: Path) -> None:
     ran = subprocess.run(
         [sys.executable, "setup.py", "--version"],
-        cwd=without_links, capture_output=True, text=True, timeout=60, check=False,
-    )  # fmt: skip
+        cwd=without_links,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert ran.returncode == 1
     assert ran.stderr.count("\n") == 1
     assert "lacks its symbolic links" in ran.stderr

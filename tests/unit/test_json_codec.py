@@ -15,9 +15,12 @@ from holdfast.common.json_codec import DATA_BYTES_MAX, dumps, encode, loads, par
 from holdfast.proto.errors import InvalidArgument
 
 scalars = (
-    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False)
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats(allow_nan=False, allow_infinity=False)
     | st.text(st.characters(exclude_categories=("Cs",)))
-)  # fmt: skip
+)
 names = st.text(st.characters(exclude_categories=("Cs",)), max_size=5)
 values = st.recursive(scalars, lambda v: st.lists(v, max_size=4) | st.dictionaries(names, v, max_size=4), max_leaves=20)
 objects = st.dictionaries(names, values, max_size=5)

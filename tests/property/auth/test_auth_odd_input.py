@@ -40,9 +40,11 @@ def encoded(data: bytes) -> str:
 )
 def test_a_signed_request_is_refused_or_read(url: str, body: bytes, headers: Any) -> None:
     data = {
-        "iam_http_request_method": "POST", "iam_request_url": encoded(url.encode(errors="replace")),
-        "iam_request_body": encoded(body), "iam_request_headers": headers,
-    }  # fmt: skip
+        "iam_http_request_method": "POST",
+        "iam_request_url": encoded(url.encode(errors="replace")),
+        "iam_request_body": encoded(body),
+        "iam_request_headers": headers,
+    }
     with contextlib.suppress(LoginRejected):
         signed_request.read(data, "https://sts.amazonaws.com", "", (), NOW)
 

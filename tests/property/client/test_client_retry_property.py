@@ -37,9 +37,7 @@ def session(
     policy: RetryPolicy, addresses: int, effect: Effect, timeout_s: float, uniform: random.Random | None = None
 ) -> RetrySession:
     rng = uniform or random.Random(7)
-    return RetrySession(
-        policy, ADDRESSES[:addresses], effect, now=0.0, timeout_s=timeout_s, uniform=rng.uniform
-    )  # fmt: skip
+    return RetrySession(policy, ADDRESSES[:addresses], effect, now=0.0, timeout_s=timeout_s, uniform=rng.uniform)
 
 
 def outcome(calls: RetrySession, now: float, failure: Failure) -> tuple[float, HoldfastError | None]:

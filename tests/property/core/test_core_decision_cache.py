@@ -90,10 +90,12 @@ def test_nothing_outlives_what_allowed_it(before: list[str], after: list[str], w
         log.holds = True
         operation, path, what = WAYS[way]
         data = {
-            "token": {"token": token}, "parent": {"token": parent}, "": {},
+            "token": {"token": token},
+            "parent": {"token": parent},
+            "": {},
             "policy": {"policy": POLICY.replace('"create", "read", "update"', '"deny"')},
             "rule": {"path": "secret/*", "cidrs": ["192.0.2.0/24"], "mode": "enforced"},
-        }[what]  # fmt: skip
+        }[what]
         tasks: list[asyncio.Task[Any]] = []
         late_reads: list[asyncio.Task[Any]] = []
         for number, step in enumerate([*before, "end", *after], 1):

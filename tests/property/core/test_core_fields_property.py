@@ -31,11 +31,15 @@ FORMS: list[tuple[Field, type]] = [
 MARKED = "canary" + string.digits
 
 json_values = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text()
+    st.none()
+    | st.booleans()
+    | st.integers()
+    | st.floats(allow_nan=False)
+    | st.text()
     | st.text().map(lambda text: MARKED + text),
     lambda inner: st.lists(inner, max_size=4) | st.dictionaries(st.text(max_size=10) | st.just(MARKED), inner),
     max_leaves=8,
-)  # fmt: skip
+)
 
 
 @pytest.mark.parametrize(("form", "type_"), FORMS, ids=lambda value: getattr(value, "help", None))

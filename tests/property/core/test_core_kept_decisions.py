@@ -20,9 +20,20 @@ from holdfast.proto.errors import HoldfastError
 Rules = list[tuple[str, list[str], dict[str, Any]]]
 Step = tuple[Any, ...]
 
-MOUNTS = ["kv", "secret/data"] * 5 + ["n/kv"] * 3 + [
-    "secret/metadata", "secret/delete", "secret", "m/x", "m", "n/secret/data", "n", "cubbyhole",
-]  # fmt: skip
+MOUNTS = (
+    ["kv", "secret/data"] * 5
+    + ["n/kv"] * 3
+    + [
+        "secret/metadata",
+        "secret/delete",
+        "secret",
+        "m/x",
+        "m",
+        "n/secret/data",
+        "n",
+        "cubbyhole",
+    ]
+)
 NAMES = ["a", "b", "c", "ann", "a/b", "a/a"] * 7 + [
     "A", "a b", "a%2fb", "+", "*", "a*", "", "a/", "/a", "a//b", "..", "ä", "a/b/a",
 ]  # fmt: skip
@@ -33,18 +44,28 @@ PATTERNS = ["*", "+", "+/*", "kv", "kv*", "secret/d*", "n*", "+/+/+", "+/+", "se
 EVERYTHING = ["create", "read", "update", "patch", "delete", "list"]
 SOME = [["deny"], ["read"], ["update", "read"], ["create"], ["create", "read"], EVERYTHING]
 BOUNDS: list[dict[str, Any]] = [
-    {}, {}, {"denied_parameters": {"version": []}}, {"min_wrapping_ttl": "1m"}, {"required_parameters": ["data"]},
+    {},
+    {},
+    {"denied_parameters": {"version": []}},
+    {"min_wrapping_ttl": "1m"},
+    {"required_parameters": ["data"]},
     {"allowed_parameters": {"data": [], "k": ["1"]}},
-]  # fmt: skip
+]
 DATA: dict[str, list[dict[str, Any]]] = {
     "kv": [{"k": "1"}, {"k": "2", "version": "1"}, {}],
     "secret/data": [{"data": {"k": "1"}}, {"data": {"k": "1"}, "options": {"cas": 0}}, {}],
 }
 OPERATIONS = ["read"] * 4 + ["update"] * 2 + ["create", "patch", "delete", "list"]
-MORE: list[dict[str, Any]] = [{}] * 6 + [{"as_stored": True}] * 4 + [
-    *[{"remote_address": "192.0.2.1:1"}] * 3, {"wrap_ttl_s": 60}, {"lenient": True},
-    {"lenient": True, "as_stored": True},
-]  # fmt: skip
+MORE: list[dict[str, Any]] = (
+    [{}] * 6
+    + [{"as_stored": True}] * 4
+    + [
+        *[{"remote_address": "192.0.2.1:1"}] * 3,
+        {"wrap_ttl_s": 60},
+        {"lenient": True},
+        {"lenient": True, "as_stored": True},
+    ]
+)
 NETWORK = {"path": "secret/data/b", "cidrs": ["10.0.0.0/24"], "mode": "enforced"}
 CHANGES: list[tuple[str, str, str, dict[str, Any]]] = [
     ("", "delete", "sys/mounts/kv", {}),

@@ -208,9 +208,12 @@ class Namespaces(RuleBasedStateMachine):
         token = data.draw(st.sampled_from(self.tokens))
         path = [*within, "kv", "data", key]
         found = self.outcome(
-            "update", "/".join(path), {"data": {"v": value}},
-            namespace="/".join(header), token=token.text.partition("#")[0],
-        )  # fmt: skip
+            "update",
+            "/".join(path),
+            {"data": {"v": value}},
+            namespace="/".join(header),
+            token=token.text.partition("#")[0],
+        )
         expected = self.refused(token, header, path)
         if isinstance(expected, type):
             assert found is expected

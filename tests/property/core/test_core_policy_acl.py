@@ -160,8 +160,12 @@ def test_a_rule_for_a_folder_holds_for_the_whole_of_it_and_one_for_a_name_does_n
     for pattern in ("a/*", "a/+/c/*", "a/b/c/d", "e/f*"):
         trie.add(pattern, None)
     assert [trie.same_for_siblings(path) for path in ("a/b", "a/b/c", "a/b/c/x", "a/x/c/d", "e/x")] == [
-        True, True, False, True, False,
-    ]  # fmt: skip
+        True,
+        True,
+        False,
+        True,
+        False,
+    ]
 
 
 @given(patterns(), patterns())

@@ -201,9 +201,11 @@ class KvMachine(RuleBasedStateMachine):
         custom: dict[str, str] | None,
     ) -> None:
         given = {
-            "max_versions": max_versions, "cas_required": cas_required, "delete_version_after": delete_after,
+            "max_versions": max_versions,
+            "cas_required": cas_required,
+            "delete_version_after": delete_after,
             "custom_metadata": custom,
-        }  # fmt: skip
+        }
         data = {name: value for name, value in given.items() if value is not None}
         self.ask("update", f"secret/metadata/{path}", data)
         if data:

@@ -34,7 +34,7 @@ def _said(result: Outcome | HoldfastError) -> str:
 
 
 class ClientCommands(Commands):
-    """See the module. acknowledged: the highest index that anyone was told of."""
+    """The script commands of clients. acknowledged: the highest index that was acknowledged to a client."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -58,9 +58,11 @@ class ClientCommands(Commands):
         else:
             ((key, value),) = fields.items()
             batch = put(
-                key.encode(), value.encode(), revision=None if revision is None else int(revision),
+                key.encode(),
+                value.encode(),
+                revision=None if revision is None else int(revision),
                 request=None if request is None else request.encode(),
-            )  # fmt: skip
+            )
             encoded = admit(batch)
         name, call = self._new_call("w")
         self.stage.act(actor, lambda: self._asking(name, call, lambda done: actor.machine.propose(encoded, done)))

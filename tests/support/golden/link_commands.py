@@ -13,7 +13,7 @@ from holdfast.cluster.raft.snapshot_sender import chunk_checksum
 
 
 class LinkCommands(Commands):
-    """See the module."""
+    """The script commands that deliver, drop, duplicate or forge messages."""
 
     @staticmethod
     def _link(word: str) -> tuple[str, str]:

@@ -54,9 +54,7 @@ def play(path: Path, *, rewrite: bool) -> None:
     Violation and ScriptError in any case."""
     lines = parse(path.read_text())
     scene = Scene()
-    structlog.configure(
-        processors=[scene.stage.log_event], wrapper_class=structlog.make_filtering_bound_logger(20)
-    )  # fmt: skip
+    structlog.configure(processors=[scene.stage.log_event], wrapper_class=structlog.make_filtering_bound_logger(20))
     try:
         played = [_play_line(scene, path, line, rewrite=rewrite) for line in lines]
     finally:
@@ -76,6 +74,8 @@ def _play_line(scene: Scene, path: Path, line: Line, *, rewrite: bool) -> Line:
     if not rewrite and output != line.expected:
         raise Mismatch(
             f"{path.name}:{line.number}: {line.text}\n--- the script says\n"
-            + "\n".join(line.expected) + "\n--- what happened\n" + "\n".join(output)
-        )  # fmt: skip
+            + "\n".join(line.expected)
+            + "\n--- what happened\n"
+            + "\n".join(output)
+        )
     return Line(line.number, line.text, output)

@@ -188,10 +188,15 @@ def test_a_signal_may_come_at_any_moment() -> None:
     assert not thread.is_alive()
 
 
-@pytest.mark.parametrize(("in_front", "grouped", "number", "sent"), [
-    (True, False, signal.SIGINT, False), (False, False, signal.SIGINT, True), (True, True, signal.SIGINT, True),
-    (True, False, signal.SIGTERM, True),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("in_front", "grouped", "number", "sent"),
+    [
+        (True, False, signal.SIGINT, False),
+        (False, False, signal.SIGINT, True),
+        (True, True, signal.SIGINT, True),
+        (True, False, signal.SIGTERM, True),
+    ],
+)
 def test_a_program_that_the_terminal_has_told_to_end_is_not_told_twice(
     monkeypatch: pytest.MonkeyPatch, *, in_front: bool, grouped: bool, number: int, sent: bool
 ) -> None:

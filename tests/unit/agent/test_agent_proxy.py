@@ -105,10 +105,12 @@ def test_another_namespace_body_or_token_is_another_request() -> None:
     cluster = Cluster()
     path = "/v1/db/creds/web"
     asked = [
-        Request("GET", path, (), b"", "own"), Request("GET", path, (("X-Vault-Namespace", "a"),), b"", "own"),
-        Request("GET", path + "?a=1", (), b"", "own"), Request("POST", path, (), b"", "own"),
+        Request("GET", path, (), b"", "own"),
+        Request("GET", path, (("X-Vault-Namespace", "a"),), b"", "own"),
+        Request("GET", path + "?a=1", (), b"", "own"),
+        Request("POST", path, (), b"", "own"),
         Request("POST", path, (), b"{}", "own"),
-    ]  # fmt: skip
+    ]
     assert [cluster.kept.ask(one).age_s for one in asked] == [None] * 5
     assert [cluster.kept.ask(one).age_s for one in asked] == [0] * 5
     assert cluster.kept.ask(Request("GET", path, (("X-Vault-Index", "x"),), b"", "own")).age_s == 0
@@ -133,9 +135,10 @@ def test_what_is_revoked_through_the_proxy_is_kept_no_longer(
 ) -> None:
     cluster = Cluster()
     kept = {
-        "login": ("auth/approle/login", "", "POST"), "child": ("auth/token/create", "t1", "POST"),
+        "login": ("auth/approle/login", "", "POST"),
+        "child": ("auth/token/create", "t1", "POST"),
         "lease": ("db/creds/web", "t1", "GET"),
-    }  # fmt: skip
+    }
     for one in kept.values():
         cluster.ask(*one)
     cluster.ask(path, "t1", "PUT", **data)
@@ -496,9 +499,13 @@ def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
 
 @pytest.mark.parametrize(
     ("host", "client_ca_file", "token_mode", "warns"),
-    [("0.0.0.0", "", AutoAuthTokenMode.MISSING, True), ("0.0.0.0", "ca.pem", AutoAuthTokenMode.MISSING, False),
-     ("0.0.0.0", "", AutoAuthTokenMode.NEVER, False), ("127.0.0.1", "", AutoAuthTokenMode.MISSING, False)],
-)  # fmt: skip
+    [
+        ("0.0.0.0", "", AutoAuthTokenMode.MISSING, True),
+        ("0.0.0.0", "ca.pem", AutoAuthTokenMode.MISSING, False),
+        ("0.0.0.0", "", AutoAuthTokenMode.NEVER, False),
+        ("127.0.0.1", "", AutoAuthTokenMode.MISSING, False),
+    ],
+)
 def test_rights_that_others_get_are_warned_of(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,

@@ -38,9 +38,13 @@ class Cluster:
         client = mock.Mock()
         client.logical.read = client.logical.write = self.ask
         return Secrets(
-            client, clock=lambda: self.now, wall_clock=lambda: 1000 + self.now, news=lambda: None, interval_s=300,
+            client,
+            clock=lambda: self.now,
+            wall_clock=lambda: 1000 + self.now,
+            news=lambda: None,
+            interval_s=300,
             renew_at=0.9,
-        )  # fmt: skip
+        )
 
     def count(self, path: str) -> int:
         return self.asked.count(path)

@@ -79,8 +79,11 @@ def test_a_file_of_vaults_agent_is_taken_as_it_is() -> None:
     ]
     written, variable = settings.templates
     assert (written.destination, written.mode, written.command, written.command_s) == (
-        "out/db", 0o400, ["systemctl", "reload", "app"], 5,
-    )  # fmt: skip
+        "out/db",
+        0o400,
+        ["systemctl", "reload", "app"],
+        5,
+    )
     assert (variable.variable, variable.strict) == ("DB_PASSWORD", True)
     assert settings.program == Program(["./app", "-v"], "restart", "SIGINT")
     assert (settings.interval_s, settings.exits, settings.retries, settings.pid_file) == (600, True, 5, "./pidfile")

@@ -64,9 +64,14 @@ async def test_what_is_wrong_with_a_login_is_not_distinguished() -> None:
     messages = set()
     node.time += 3600
     for secret, role, where in (
-        (good, "nobody", HERE), ("wrong", None, HERE), ("", None, HERE), (ended, None, HERE),
-        (good, None, ELSEWHERE), (narrow, None, HERE), (good, None, {}),
-    ):  # fmt: skip
+        (good, "nobody", HERE),
+        ("wrong", None, HERE),
+        ("", None, HERE),
+        (ended, None, HERE),
+        (good, None, ELSEWHERE),
+        (narrow, None, HERE),
+        (good, None, {}),
+    ):
         with pytest.raises(Unauthenticated) as refusal:
             await login(node, secret, role=role, **where)
         messages.add(str(refusal.value))
@@ -239,11 +244,16 @@ async def test_a_secret_id_stays_within_what_its_role_allows() -> None:
         secret_id_ttl="1h", secret_id_num_uses=5, secret_id_bound_cidrs="10.0.0.0/8", token_bound_cidrs="10.0.0.0/8"
     )
     for data, field in (
-        ({"ttl": "2h"}, "ttl"), ({"ttl": 0}, "ttl"), ({"num_uses": 6}, "num_uses"), ({"num_uses": 0}, "num_uses"),
-        ({"cidr_list": "192.168.0.0/16"}, "cidr_list"), ({"cidr_list": "::/0"}, "cidr_list"),
-        ({"token_bound_cidrs": "0.0.0.0/0"}, "token_bound_cidrs"), ({"metadata": "["}, "metadata"),
+        ({"ttl": "2h"}, "ttl"),
+        ({"ttl": 0}, "ttl"),
+        ({"num_uses": 6}, "num_uses"),
+        ({"num_uses": 0}, "num_uses"),
+        ({"cidr_list": "192.168.0.0/16"}, "cidr_list"),
+        ({"cidr_list": "::/0"}, "cidr_list"),
+        ({"token_bound_cidrs": "0.0.0.0/0"}, "token_bound_cidrs"),
+        ({"metadata": "["}, "metadata"),
         ({"metadata": {"a": 1}}, "metadata"),
-    ):  # fmt: skip
+    ):
         with pytest.raises(InvalidArgument) as refusal:
             await secret_id(node, data)
         assert refusal.value.field == field

@@ -95,9 +95,13 @@ async def azure(cloud: Cloud, **role: Any) -> CoreNode:
 
 def identity(node: CoreNode, resource: str = "Compute/virtualMachines/vm-1", **claims: Any) -> str:
     said = {
-        "aud": "https://vault.example.com", "iss": f"https://sts.windows.net/{TENANT}/", "tid": TENANT, "sub": "s-1",
-        "oid": "o-1", "xms_mirid": f"/subscriptions/Sub-1/resourcegroups/Shop/providers/Microsoft.{resource}",
-    }  # fmt: skip
+        "aud": "https://vault.example.com",
+        "iss": f"https://sts.windows.net/{TENANT}/",
+        "tid": TENANT,
+        "sub": "s-1",
+        "oid": "o-1",
+        "xms_mirid": f"/subscriptions/Sub-1/resourcegroups/Shop/providers/Microsoft.{resource}",
+    }
     return token(node, **{**said, **claims})
 
 
@@ -162,9 +166,13 @@ async def gcp(cloud: Cloud, **role: Any) -> CoreNode:
 def instance(node: CoreNode, **claims: Any) -> str:
     about = {"instance_id": "42", "instance_name": "web-1", "project_id": "shop", "zone": "europe-west3-a"}
     said = {
-        "aud": "http://vault/web", "iss": "https://accounts.google.com", "sub": "1001", "email": ACCOUNT,
-        "email_verified": True, "google": {"compute_engine": about},
-    }  # fmt: skip
+        "aud": "http://vault/web",
+        "iss": "https://accounts.google.com",
+        "sub": "1001",
+        "email": ACCOUNT,
+        "email_verified": True,
+        "google": {"compute_engine": about},
+    }
     return token(node, **{**said, **claims})
 
 
@@ -236,12 +244,16 @@ async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(cloud: 
 @pytest.mark.parametrize(
     "role",
     [
-        {}, {"type": "iam"}, {"type": "gce"}, {"type": "gce", "bound_projects": "a", "bound_labels": "a"},
+        {},
+        {"type": "iam"},
+        {"type": "gce"},
+        {"type": "gce", "bound_projects": "a", "bound_labels": "a"},
         {"type": "iam", "bound_service_accounts": ACCOUNT, "bound_zones": "a"},
-        {"type": "iam", "bound_service_accounts": "*"}, {"type": "gce", "bound_service_accounts": "*"},
+        {"type": "iam", "bound_service_accounts": "*"},
+        {"type": "gce", "bound_service_accounts": "*"},
         {"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"},
     ],
-)  # fmt: skip
+)
 async def test_a_role_of_google_that_cannot_work_is_refused(cloud: Cloud, role: dict[str, Any]) -> None:
     with pytest.raises(InvalidArgument):
         await gcp(cloud, **role)

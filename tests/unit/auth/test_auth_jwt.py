@@ -147,9 +147,12 @@ async def test_signatures_count_and_no_algorithm_is_confused_with_another(signer
 
 async def test_claims_name_the_holder_groups_and_metadata(signer: Issuer) -> None:
     role = {
-        "user_claim": "/user/mail", "groups_claim": "groups", "claim_mappings": {"/user/team": "team", "beta": "beta"},
-        "bound_claims": {"/user/team": ["red", "blue"], "beta": True}, "bound_audiences": ["holdfast", "others"],
-    }  # fmt: skip
+        "user_claim": "/user/mail",
+        "groups_claim": "groups",
+        "claim_mappings": {"/user/team": "team", "beta": "beta"},
+        "bound_claims": {"/user/team": ["red", "blue"], "beta": True},
+        "bound_audiences": ["holdfast", "others"],
+    }
     node = await node_with(signer, role)
     shown = token(
         node,

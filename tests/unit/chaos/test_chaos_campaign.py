@@ -25,9 +25,15 @@ def made(name: str, result: Result = Result.PASS, **more) -> Outcome:
 
 
 CAMPAIGN = Campaign(
-    command="holdfast-chaos run --all", seed=4, jobs=2, commit="c0ffee", machine="a machine", began="2026-01-01",
-    elapsed_s=90.0, folders=["kept", "self-check-x"],
-)  # fmt: skip
+    command="holdfast-chaos run --all",
+    seed=4,
+    jobs=2,
+    commit="c0ffee",
+    machine="a machine",
+    began="2026-01-01",
+    elapsed_s=90.0,
+    folders=["kept", "self-check-x"],
+)
 
 
 @pytest.mark.parametrize(

@@ -34,10 +34,21 @@ class Told:
         self.entries: list[Entry] = []
 
     def op(
-        self, f: str, began: float, ended: float | None, *, outcome: str = "ok", process: str = "c", node: str = "a",
-        key: str = "k", value: Any = None, version: int | None = None, expected: int | None = None,
-        error: str = "", **details: Any,
-    ) -> "Told":  # fmt: skip
+        self,
+        f: str,
+        began: float,
+        ended: float | None,
+        *,
+        outcome: str = "ok",
+        process: str = "c",
+        node: str = "a",
+        key: str = "k",
+        value: Any = None,
+        version: int | None = None,
+        expected: int | None = None,
+        error: str = "",
+        **details: Any,
+    ) -> "Told":
         """An operation; `ended` None leaves it open."""
         invoke = len(self.entries)
         asked = None if f in ("read", "probe") else value
@@ -135,9 +146,10 @@ def test_a_register_that_is_not_one_is_refuted(what: str) -> None:
 
 
 def test_a_read_before_its_write_is_refuted() -> None:
-    assert Told().op("read", 0, 1, value="x", version=1).op("write", 2, 3, value="x", version=1).judged(
-        Linearizable()
-    ) is False  # fmt: skip
+    assert (
+        Told().op("read", 0, 1, value="x", version=1).op("write", 2, 3, value="x", version=1).judged(Linearizable())
+        is False
+    )
 
 
 def test_writes_with_unknown_outcome_may_or_may_not_have_happened() -> None:
@@ -237,9 +249,10 @@ def test_renewed_and_ended_leases() -> None:
     checker = LeasesKeepTime(bound_s=2)
     renewed = lease().op("renew", 5, 6, key="l", ttl_s=10)
     assert renewed.op("probe", 14, 14.5, key="l", value=True).judged(checker) is True
-    assert lease().op("renew", 5, 6, key="l", ttl_s=10).op("probe", 14, 14.5, key="l", value=False).judged(
-        checker
-    ) is False  # fmt: skip
+    assert (
+        lease().op("renew", 5, 6, key="l", ttl_s=10).op("probe", 14, 14.5, key="l", value=False).judged(checker)
+        is False
+    )
     ended = lease().op("end", 2, 3, key="l")
     assert ended.op("probe", 4, 4.5, key="l", value=False).judged(checker) is True
     assert lease().op("end", 2, 3, key="l").op("probe", 6, 6.5, key="l", value=True).judged(checker) is False

@@ -91,8 +91,14 @@ def test_unsynced_appends_are_taken_back_and_synced_ones_stay(disk: Disk) -> Non
 
 
 def test_overwritten_bytes_and_truncated_ends_come_back(disk: Disk) -> None:
-    disk.run(["open", "f", "CREAT"], ["write", "f", 0, "0123456789"], ["sync", "f"],
-             ["write", "f", 2, "XX"], ["truncate", "f", 5], ["append", "f", "YYYY"])  # fmt: skip
+    disk.run(
+        ["open", "f", "CREAT"],
+        ["write", "f", 0, "0123456789"],
+        ["sync", "f"],
+        ["write", "f", 2, "XX"],
+        ["truncate", "f", 5],
+        ["append", "f", "YYYY"],
+    )
     assert disk.text("f") == "01XX4YYYY"
     disk.shim.lose_unsynced()
     assert disk.text("f") == "0123456789"
@@ -112,15 +118,27 @@ def test_a_file_opened_with_truncation_has_its_synced_contents_back(disk: Disk) 
 
 
 def test_a_sync_through_another_descriptor_counts_and_a_renamed_file_is_found(disk: Disk) -> None:
-    disk.run(["open", "a", "CREAT"], ["append", "a", "synced"], ["fsync-by-reader", "a"],
-             ["rename", "a", "b"], ["append", "b", "!"])  # fmt: skip
+    disk.run(
+        ["open", "a", "CREAT"],
+        ["append", "a", "synced"],
+        ["fsync-by-reader", "a"],
+        ["rename", "a", "b"],
+        ["append", "b", "!"],
+    )
     assert disk.shim.lose_unsynced() == {"b": 1}
     assert disk.text("b") == "synced"
 
 
 def test_a_new_file_does_not_inherit_the_undo_log_of_a_removed_one(disk: Disk) -> None:
-    disk.run(["open", "a", "CREAT"], ["append", "a", "12345"], ["close", "a"], ["unlink", "a"],
-             ["open", "b", "CREAT"], ["append", "b", "6"], ["sync", "b"])  # fmt: skip
+    disk.run(
+        ["open", "a", "CREAT"],
+        ["append", "a", "12345"],
+        ["close", "a"],
+        ["unlink", "a"],
+        ["open", "b", "CREAT"],
+        ["append", "b", "6"],
+        ["sync", "b"],
+    )
     assert disk.shim.lose_unsynced() == {}
     assert disk.text("b") == "6"
 

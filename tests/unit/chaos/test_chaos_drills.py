@@ -60,8 +60,11 @@ def test_commands_that_change_the_machine_are_refused_in_a_drill(folder: Folder,
     if refused:
         done = subprocess.run(
             [sys.executable, "-m", "holdfast.chaos.drills.command", *line.split()],
-            env=folder.environment(), capture_output=True, text=True, check=False,
-        )  # fmt: skip
+            env=folder.environment(),
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         assert done.returncode == 1
         assert "changes this machine" in done.stderr
         (typed,) = folder.typed()
@@ -121,9 +124,7 @@ def test_a_terminal_that_takes_part_forgets_every_other_cluster(folder: Folder, 
         [shell, "-c", line], env={**os.environ, **FOREIGN}, capture_output=True, text=True, check=True
     )
     names = dict(entry.split("=", 1) for entry in told.stdout.splitlines() if entry.startswith(("HOLDFAST_", "VAULT_")))
-    assert names == {
-        "HOLDFAST_ADDR": "127.0.0.1:12001", "HOLDFAST_TOKEN": "hvs.of-the-drill", FOLDER: str(folder.path)
-    }  # fmt: skip
+    assert names == {"HOLDFAST_ADDR": "127.0.0.1:12001", "HOLDFAST_TOKEN": "hvs.of-the-drill", FOLDER: str(folder.path)}
 
 
 def test_the_drills_own_shell_knows_no_other_cluster(folder: Folder, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -145,10 +146,13 @@ def test_a_command_of_a_drill_refuses_every_node_that_is_not_the_drills(folder: 
 def test_the_harness_does_not_start_where_another_cluster_is_known() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "holdfast.chaos.drills.main", "seal"],
-        env={**os.environ, "VAULT_TOKEN": "hvs.real"}, capture_output=True, text=True, check=False,
-    )  # fmt: skip
+        env={**os.environ, "VAULT_TOKEN": "hvs.real"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.returncode == 1
-    assert "VAULT_TOKEN may lead to another cluster" in done.stderr
+    assert "VAULT_TOKEN may point to a real cluster" in done.stderr
     assert "hvs.real" not in done.stderr
 
 

@@ -37,9 +37,11 @@ def test_jepsens_form_has_every_operation_once_with_values_in_the_place_of_versi
 def test_porcupines_form_is_what_its_parser_takes(tmp_path: Path) -> None:
     [file] = porcupine(history(), tmp_path)
     forms = (
-        r":(invoke|ok)\t:read\t(nil|\d+)", r":(invoke|ok|fail)\t:write\t\d+", r":(invoke|ok|fail)\t:cas\t\[\d+ \d+\]",
+        r":(invoke|ok)\t:read\t(nil|\d+)",
+        r":(invoke|ok|fail)\t:write\t\d+",
+        r":(invoke|ok|fail)\t:cas\t\[\d+ \d+\]",
         r":info\t:(read|write|cas)\t:timed-out",
-    )  # fmt: skip
+    )
     lines = file.read_text().splitlines()
     assert len(lines) == 10
     for line in lines:

@@ -109,9 +109,16 @@ def test_what_happened_stands_beside_what_happened_there_in_scaled_time() -> Non
         ("so it is", "", None, None),
     ]
     made = Outcome(
-        scenario="incident", summary="It.", result=Result.PASS, seed=1, nodes=2, minutes=None, time_scale=60.0,
-        model=incident.title, told=rows,
-    )  # fmt: skip
+        scenario="incident",
+        summary="It.",
+        result=Result.PASS,
+        seed=1,
+        nodes=2,
+        minutes=None,
+        time_scale=60.0,
+        model=incident.title,
+        told=rows,
+    )
     page = report.page(made, outage().entries, picture=False)
     assert "## There, and this run" in page
     assert "| 00:01 | it seals | 00:02:00 | one has | 180 | 3.0 |" in page

@@ -37,8 +37,12 @@ def test_a_python_runs_the_copy_in_place_of_what_is_installed(tmp_path: Path) ->
     path = patched_source.copy(tmp_path / "copy", [VERSION], "bug.some")
     ran = subprocess.run(
         [sys.executable, "-c", "import holdfast.server, holdfast; print(holdfast.changed, holdfast.__version__)"],
-        env={**os.environ, "PYTHONPATH": str(path)}, cwd=tmp_path, capture_output=True, text=True, check=True,
-    )  # fmt: skip
+        env={**os.environ, "PYTHONPATH": str(path)},
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     assert ran.stdout.split() == ["True", f"{holdfast.__version__}+bug.some"]
     assert (INSTALLED / "__init__.py").read_text() == before
 

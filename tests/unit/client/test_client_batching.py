@@ -28,9 +28,11 @@ async def test_each_read_gets_its_own_error(node: FakeNode) -> None:
     async with AsyncClient(config_for(node)) as client:
         await client.kv.put("there", {"n": 1})
         found = await asyncio.gather(
-            client.kv.get("there"), client.kv.get("absent"), client.kv.get("there", version=9),
+            client.kv.get("there"),
+            client.kv.get("absent"),
+            client.kv.get("there", version=9),
             return_exceptions=True,
-        )  # fmt: skip
+        )
         assert [type(result).__name__ for result in found] == ["KvSecret", "NotFound", "NotFound"]
         client.token = "another"
         found = await asyncio.gather(client.kv.get("there"), client.kv.get("there"), return_exceptions=True)

@@ -294,7 +294,7 @@ def test_an_error_says_what_happened_and_what_to_do_and_is_json_for_programs(com
     assert told.err == (
         "Error: this node is sealed. Unseal it with `holdfast operator unseal`, or use another node.\n"
         f"Tried: {node.address}.\n"
-    )  # fmt: skip
+    )
     told = command("kv", "get", "secret/a/b", "-format=json")
     assert told.out == ""
     error = json.loads(told.err)["error"]
@@ -375,8 +375,11 @@ def test_grpc_writes_nothing_of_its_own(node: FakeNode, tmp_path: Path) -> None:
     strange = pki.create_ca(tmp_path / "strange-ca", "strange").cert_file
     ran = subprocess.run(
         [sys.executable, "-m", "holdfast.client.cli.main", "status", f"-address={node.address}", f"-ca-cert={strange}"],
-        capture_output=True, text=True, check=False, env=environment,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+        env=environment,
+    )
     assert ran.returncode == 1
     assert ran.stderr.startswith("Error: "), ran.stderr
     assert ran.stderr.count("\n") == 1
@@ -422,8 +425,11 @@ def test_one_ceremony_unseals_the_cluster_and_reports_each_node(tmp_path: Path, 
             facts = command("operator", "unseal", "-cluster", "-format=json", share, *there).json()
         assert facts["cluster_done"] is True
         assert facts["members"][2] == {
-            "node_id": "node-4", "unsealed": False, "already": False, "reason": "node node-4 cannot be reached",
-        }  # fmt: skip
+            "node_id": "node-4",
+            "unsealed": False,
+            "already": False,
+            "reason": "node node-4 cannot be reached",
+        }
         both = command("operator", "unseal", "-cluster", "-reset", *there)
         assert both.code == 1
 
@@ -462,9 +468,15 @@ def test_autopilot_is_shown_and_configured(command: Holdfast) -> None:
     assert shown["servers"]["node-1"]["stable_seconds"] == 90
     assert shown["failure_tolerance"] == 1
     told = command(
-        "operator", "raft", "autopilot", "set-config", "-cleanup-dead-servers=true", "-min-quorum=3",
-        "-dead-server-last-contact-threshold=2h", "-format=json",
-    ).json()["data"]  # fmt: skip
+        "operator",
+        "raft",
+        "autopilot",
+        "set-config",
+        "-cleanup-dead-servers=true",
+        "-min-quorum=3",
+        "-dead-server-last-contact-threshold=2h",
+        "-format=json",
+    ).json()["data"]
     assert (told["cleanup_dead_servers"], told["min_quorum"]) == (True, 3)
     assert told["dead_server_last_contact_threshold"] == "2h"
     assert command("operator", "raft", "autopilot", "get-config", "-format=json").json()["data"] == told

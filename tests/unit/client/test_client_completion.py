@@ -82,8 +82,12 @@ def test_without_a_node_there_is_nothing_and_no_word_of_it(completed: Completed,
     environment |= {"_HOLDFAST_COMPLETE": "bash", "COMP_LINE": "holdfast kv get secret/", "HOLDFAST_ADDR": "nonsense:x"}
     done = subprocess.run(
         [sys.executable, "-m", "holdfast.client.cli.main"],
-        env=environment, capture_output=True, text=True, timeout=60, check=True,
-    )  # fmt: skip
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=True,
+    )
     assert done.stderr == ""
     assert done.stdout.split() in (["names"], [])
 
@@ -160,8 +164,12 @@ def test_completion_is_installed_once_and_taken_back(tmp_path: Path) -> None:
     assert (tmp_path / ".config/fish/completions/holdfast.fish").read_text() == SCRIPTS["fish"]
     loaded = subprocess.run(
         ["bash", "-c", ". ~/.bashrc; complete -p holdfast"],
-        env={"HOME": str(tmp_path), "PATH": os.environ["PATH"]}, capture_output=True, text=True, timeout=60, check=True,
-    )  # fmt: skip
+        env={"HOME": str(tmp_path), "PATH": os.environ["PATH"]},
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=True,
+    )
     assert re.search(r"-F _holdfast holdfast", loaded.stdout)
     uninstall(environment, tmp_path)
     assert (tmp_path / ".bashrc").read_text() == "alias ll='ls -l'\n"

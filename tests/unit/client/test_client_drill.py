@@ -74,8 +74,12 @@ def test_a_configuration_says_what_seals_do_and_what_is_said_wins(
     assert drill("seal", f"-config={file}", "-n=1", "-t=1")[0] == 0
     arguments = handed_over[0][0]
     assert sorted(arguments[2:-2]) == [
-        "--grace-s=15.0", "--nodes=5", "--on-quorum-return=peers", "--shares=1", "--threshold=1"
-    ]  # fmt: skip
+        "--grace-s=15.0",
+        "--nodes=5",
+        "--on-quorum-return=peers",
+        "--shares=1",
+        "--threshold=1",
+    ]
     file.write_text("- nothing")
     code, told = drill("seal", f"-config={file}")
     assert (code, "is not a valid node configuration" in told) == (1, True)

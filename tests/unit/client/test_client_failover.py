@@ -22,9 +22,12 @@ PATIENCE_S = 60.0
 
 def config_for(nodes: list[FakeNode]) -> ClientConfig:
     return ClientConfig(
-        addresses=[node.address for node in nodes], token=TOKEN, ca_file=nodes[0].ca_file,
-        attempt_timeout_s=PATIENCE_S, timeout_s=PATIENCE_S,
-    )  # fmt: skip
+        addresses=[node.address for node in nodes],
+        token=TOKEN,
+        ca_file=nodes[0].ca_file,
+        attempt_timeout_s=PATIENCE_S,
+        timeout_s=PATIENCE_S,
+    )
 
 
 @contextmanager

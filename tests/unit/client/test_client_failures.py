@@ -39,8 +39,11 @@ def test_every_error_of_the_table_arrives_as_it_was_sent(cls: type[HoldfastError
     got = translate(told(sent), "a:1").error
     assert type(got) is cls
     assert (got.message, got.field, got.retry_after_ms, got.details) == (
-        "what happened", "path", 1234, {"leader_id": "node-2"},
-    )  # fmt: skip
+        "what happened",
+        "path",
+        1234,
+        {"leader_id": "node-2"},
+    )
 
 
 def test_a_nodes_refusal_means_that_nothing_happened_except_where_it_says_it_does_not_know() -> None:

@@ -112,9 +112,11 @@ async def test_an_action_is_done_once_after_its_decision_was_recorded_and_shows_
     with pytest.raises(NotFound):
         await node.ask("update", "sys/levers/cluster")
     assert [(entry.type, entry.path, entry.error) for entry in device.entries] == [
-        ("request", "sys/levers/cluster", ""), ("response", "sys/levers/cluster", ""),
-        ("request", "sys/levers/cluster", ""), ("response", "sys/levers/cluster", "NOT_FOUND"),
-    ]  # fmt: skip
+        ("request", "sys/levers/cluster", ""),
+        ("response", "sys/levers/cluster", ""),
+        ("request", "sys/levers/cluster", ""),
+        ("response", "sys/levers/cluster", "NOT_FOUND"),
+    ]
     assert node.consensus.proposed == [], "it is no write"
 
 
@@ -326,9 +328,13 @@ async def test_help_says_what_an_action_needs() -> None:
     paths = (await node.ask("read", "sys/internal/help/sys/levers"))["paths"]
     needs = {path["pattern"]: [one["capabilities"] for one in path["operations"].values()] for path in paths}
     assert needs == {
-        "cluster": [["update", "sudo"]], "plain": [["read"]], "node": [["update", "sudo"]], "shares": [[]],
-        "kept": [["update"]], "open": [[], []],
-    }  # fmt: skip
+        "cluster": [["update", "sudo"]],
+        "plain": [["read"]],
+        "node": [["update", "sudo"]],
+        "shares": [[]],
+        "kept": [["update"]],
+        "open": [[], []],
+    }
 
 
 async def test_an_action_that_is_sent_again_is_done_where_it_would_be_forgotten_whether_a_write_took_effect() -> None:

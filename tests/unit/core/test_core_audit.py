@@ -101,11 +101,15 @@ async def test_refusals_and_failures_are_recorded_with_their_reason() -> None:
     with pytest.raises(InvalidArgument):
         await node.ask("update", "secret/data/x", {"data": 1})
     assert [(entry.type, entry.error) for entry in device.entries] == [
-        ("request", "UNAUTHENTICATED"), ("response", "UNAUTHENTICATED"),
-        ("request", "UNAUTHENTICATED"), ("response", "UNAUTHENTICATED"),
-        ("request", ""), ("response", "NOT_FOUND"),
-        ("request", "INVALID_ARGUMENT"), ("response", "INVALID_ARGUMENT"),
-    ]  # fmt: skip
+        ("request", "UNAUTHENTICATED"),
+        ("response", "UNAUTHENTICATED"),
+        ("request", "UNAUTHENTICATED"),
+        ("response", "UNAUTHENTICATED"),
+        ("request", ""),
+        ("response", "NOT_FOUND"),
+        ("request", "INVALID_ARGUMENT"),
+        ("response", "INVALID_ARGUMENT"),
+    ]
 
 
 async def test_nothing_is_done_when_the_request_cannot_be_recorded() -> None:
@@ -239,9 +243,11 @@ def test_an_operation_of_the_server_that_was_done_and_not_recorded_has_an_unknow
             await operate()
 
     for error, expected in (
-        (None, OutcomeUnknown), (OutcomeUnknown("x"), OutcomeUnknown), (Corruption("x"), Corruption),
+        (None, OutcomeUnknown),
+        (OutcomeUnknown("x"), OutcomeUnknown),
+        (Corruption("x"), Corruption),
         (NotFound("x"), AuditFailed),
-    ):  # fmt: skip
+    ):
         asyncio.run(main(error, expected))
 
 
@@ -378,8 +384,9 @@ async def test_what_a_front_end_does_itself_is_recorded_and_so_is_how_it_ended()
     with pytest.raises(NotFound):
         await fail()
     assert [(entry.type, entry.path, entry.error) for entry in device.entries] == [
-        ("request", "sys/step-down", ""), ("response", "sys/step-down", "NOT_FOUND"),
-    ]  # fmt: skip
+        ("request", "sys/step-down", ""),
+        ("response", "sys/step-down", "NOT_FOUND"),
+    ]
 
 
 def test_two_devices_of_one_name_are_refused() -> None:

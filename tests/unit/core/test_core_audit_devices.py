@@ -266,5 +266,6 @@ async def test_the_log_says_why_a_device_fails_once_and_when_it_works_again() ->
         device.full = False
         await broker.record(b"{}")
     assert [(line["event"], line["device"], line.get("error")) for line in logs] == [
-        ("audit_device_fails", "file/", "No space left on device"), ("audit_device_works_again", "file/", None),
-    ]  # fmt: skip
+        ("audit_device_fails", "file/", "No space left on device"),
+        ("audit_device_works_again", "file/", None),
+    ]

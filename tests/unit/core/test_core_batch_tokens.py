@@ -40,8 +40,11 @@ async def test_a_batch_token_serves_and_nothing_is_written_for_it() -> None:
     assert all(not batch.puts for batch in node.consensus.proposed)
     shown = await known(node, token)
     assert (shown["type"], shown["ttl"], shown["meta"], shown["display_name"]) == (
-        "batch", 3600, {"team": "web"}, "token-job",
-    )  # fmt: skip
+        "batch",
+        3600,
+        {"team": "web"},
+        "token-job",
+    )
     assert (await node.ask("update", "auth/token/lookup", {"token": token}))["policies"] == ["default", "self"]
     node.time += 3600
     with pytest.raises(Unauthenticated):
@@ -107,11 +110,18 @@ async def test_forged_and_damaged_tokens_are_refused_like_any_other() -> None:
     other = await made(await started())
     messages = set()
     for wrong in (
-        BATCH_PREFIX, token[:-1], token + "A", token[:20] + "A" + token[21:], other, BATCH_PREFIX + "é",
+        BATCH_PREFIX,
+        token[:-1],
+        token + "A",
+        token[:20] + "A" + token[21:],
+        other,
+        BATCH_PREFIX + "é",
         token + "=",
-        BATCH_PREFIX + "x" * 5000, BATCH_PREFIX + "AQAAAAF" + "A" * 60, "hfs.x",
+        BATCH_PREFIX + "x" * 5000,
+        BATCH_PREFIX + "AQAAAAF" + "A" * 60,
+        "hfs.x",
         BATCH_PREFIX + "AQAAAAk" + "A" * 60,
-    ):  # fmt: skip
+    ):
         if wrong == token:
             continue
         with pytest.raises(Unauthenticated) as refusal:
@@ -165,9 +175,15 @@ async def test_a_login_gives_a_batch_token_bound_to_its_networks() -> None:
     await node.ask("update", "auth/userpass/users/alice", user | {"token_bound_cidrs": "10.0.0.0/8"})
     request = node.request("update", "auth/userpass/login/alice", {"password": "a password"}, token="")
     here = {"remote_address": "10.0.0.1:5"}
-    response = await node.core.handle(node.request(
-        "update", "auth/userpass/login/alice", {"password": "a password"}, token="", **here,
-    ))  # fmt: skip
+    response = await node.core.handle(
+        node.request(
+            "update",
+            "auth/userpass/login/alice",
+            {"password": "a password"},
+            token="",
+            **here,
+        )
+    )
     assert request.token == ""
     assert response.auth is not None
     token = response.auth["client_token"]

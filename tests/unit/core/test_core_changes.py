@@ -82,10 +82,14 @@ async def test_a_write_changes_what_it_names(part: Any, path: str, first: dict[s
     [
         (LdapMethod, "auth/ldap/config", DIRECTORY | {"userdn": "u"}, {"url": "ldaps://b.example"}),
         (LdapEngine, "ldap/config", DIRECTORY, {"url": "ldaps://b.example"}),
-        (KubernetesEngine, "kubernetes/config", {"kubernetes_host": HERE, "service_account_jwt": "x"},
-         {"kubernetes_host": f"{HERE}1"}),
+        (
+            KubernetesEngine,
+            "kubernetes/config",
+            {"kubernetes_host": HERE, "service_account_jwt": "x"},
+            {"kubernetes_host": f"{HERE}1"},
+        ),
     ],
-)  # fmt: skip
+)
 async def test_a_credential_goes_nowhere_else_than_it_was_given_for(
     part: Any, path: str, first: dict[str, Any], then: dict[str, Any]
 ) -> None:

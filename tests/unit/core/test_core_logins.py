@@ -390,9 +390,13 @@ async def test_a_login_with_a_request_id_takes_effect_once() -> None:
 async def test_what_is_open_to_unknown_clients_is_the_login_alone() -> None:
     node = await with_users()
     for operation, path in (
-        ("read", "auth/userpass/users/alice"), ("list", "auth/userpass/users"), ("update", "auth/userpass/users/x"),
-        ("update", "auth/userpass/nothing"), ("update", "auth/nothing/login/alice"), ("read", "sys/auth"),
-    ):  # fmt: skip
+        ("read", "auth/userpass/users/alice"),
+        ("list", "auth/userpass/users"),
+        ("update", "auth/userpass/users/x"),
+        ("update", "auth/userpass/nothing"),
+        ("update", "auth/nothing/login/alice"),
+        ("read", "sys/auth"),
+    ):
         with pytest.raises(Unauthenticated):
             await node.ask(operation, path, token="")
     with pytest.raises(InvalidArgument) as refusal:

@@ -17,8 +17,14 @@ from holdfast.core.plugin.records import save
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument
 
 PATHS = (
-    NAME + "\x00", NAME + "\n", NAME + "\ud800", "..", ".", NAME + "//x", NAME * 400,
-)  # fmt: skip
+    NAME + "\x00",
+    NAME + "\n",
+    NAME + "\ud800",
+    "..",
+    ".",
+    NAME + "//x",
+    NAME * 400,
+)
 
 pytestmark = pytest.mark.hypothesis  # `make test-all` tries every value everywhere
 
@@ -141,8 +147,13 @@ async def test_what_is_no_json_or_no_path_is_refused_everywhere(caplog: pytest.L
 
 
 ODD_NAMES = (
-    f"{NAME} \u202e\U0001f512", f"{NAME}*", f"+{NAME}", f"{{{{{NAME}}}}}", NAME + "x" * 500, f"{NAME}/tune",
-)  # fmt: skip
+    f"{NAME} \u202e\U0001f512",
+    f"{NAME}*",
+    f"+{NAME}",
+    f"{{{{{NAME}}}}}",
+    NAME + "x" * 500,
+    f"{NAME}/tune",
+)
 
 
 async def _odd(trial: Trial, one: Declared) -> None:

@@ -21,8 +21,10 @@ TABLE = Namespaces(
 
 def test_the_root_keeps_its_records_where_they_always_were_and_others_below_two_prefixes() -> None:
     assert (ROOT.shared("policy"), ROOT.local("token"), ROOT.mount("m")) == (
-        "shared/core/policy", "local/token", "shared/mount/m",
-    )  # fmt: skip
+        "shared/core/policy",
+        "local/token",
+        "shared/mount/m",
+    )
     scope = Scope("aaaaaa", "1", "a/")
     for prefix in (scope.shared(), scope.shared("policy"), scope.local("token"), scope.mount("m")):
         assert prefix.startswith(tuple(f"{everything}/" for everything in scope.everything))

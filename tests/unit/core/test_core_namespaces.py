@@ -58,9 +58,11 @@ async def test_one_path_in_two_namespaces_is_two_secrets_and_is_reached_by_name_
     await node.ask("update", "kv/data/x", {"data": {"in": "a"}}, namespace="a")
     await node.ask("update", "kv/data/x", {"data": {"in": "b"}}, namespace="a/b/")
     for namespace, path, found in (
-        ("a", "kv/data/x", "a"), ("", "a/kv/data/x", "a"), ("/a", "b/kv/data/x", "b"),
+        ("a", "kv/data/x", "a"),
+        ("", "a/kv/data/x", "a"),
+        ("/a", "b/kv/data/x", "b"),
         ("root", "a/b/kv/data/x", "b"),
-    ):  # fmt: skip
+    ):
         assert (await node.ask("read", path, namespace=namespace))["data"] == {"in": found}
     assert await node.ask("list", "a/b/kv/metadata/") == {"keys": ["x"]}
     with pytest.raises(NotFound):
@@ -346,9 +348,11 @@ async def test_a_locked_namespace_and_those_in_it_answer_nothing_but_unlocking()
     token = (await token_in(node, "a"))["client_token"]
     key = (await node.ask("update", "sys/namespaces/api-lock/lock/a"))["unlock_key"]
     for namespace, path, used in (
-        ("a", "kv/data/x", node.token), ("a/b", "kv/data/x", node.token), ("a", "auth/token/lookup-self", token),
+        ("a", "kv/data/x", node.token),
+        ("a/b", "kv/data/x", node.token),
+        ("a", "auth/token/lookup-self", token),
         ("", "a/sys/mounts", node.token),
-    ):  # fmt: skip
+    ):
         with pytest.raises(NamespaceLocked):
             await node.ask("read", path, namespace=namespace, token=used)
     for operation, path in (("update", "sys/namespaces/a/x"), ("delete", "sys/namespaces/a/b")):

@@ -47,17 +47,26 @@ class Shop:
 
     async def authorize(self, status: int = 200, **more: Any) -> Any:
         asked = {
-            "scope": "openid profile", "response_type": "code", "client_id": self.client["client_id"],
-            "redirect_uri": URI, "state": "s", "nonce": "n", **more,
-        }  # fmt: skip
+            "scope": "openid profile",
+            "response_type": "code",
+            "client_id": self.client["client_id"],
+            "redirect_uri": URI,
+            "state": "s",
+            "nonce": "n",
+            **more,
+        }
         token = asked.pop("token", self.ada)
         return body(await self.ask("read", "provider/default/authorize", asked, token=token), status)
 
     async def redeem(self, code: str, status: int = 200, **more: Any) -> Any:
         asked = {
-            "grant_type": "authorization_code", "code": code, "redirect_uri": URI,
-            "client_id": self.client["client_id"], "client_secret": self.client.get("client_secret", ""), **more,
-        }  # fmt: skip
+            "grant_type": "authorization_code",
+            "code": code,
+            "redirect_uri": URI,
+            "client_id": self.client["client_id"],
+            "client_secret": self.client.get("client_secret", ""),
+            **more,
+        }
         return body(await self.ask("update", "provider/default/token", asked, token=""), status)
 
     async def keys(self, path: str = "provider/default/") -> jwt.PyJWKSet:
@@ -306,9 +315,17 @@ async def test_settings_that_could_not_work_are_refused(path: str, data: dict[st
 def test_a_code_does_not_show_what_proves_it() -> None:
     now = datetime(2027, 1, 1, tzinfo=UTC)
     code = Code(
-        provider="p", client_id="c", entity_id="e", redirect_uri=URI, scopes=(), nonce="n", challenge=VERIFIER,
-        method="plain", auth_time=now, created=now,
-    )  # fmt: skip
+        provider="p",
+        client_id="c",
+        entity_id="e",
+        redirect_uri=URI,
+        scopes=(),
+        nonce="n",
+        challenge=VERIFIER,
+        method="plain",
+        auth_time=now,
+        created=now,
+    )
     assert VERIFIER not in repr(code)
 
 

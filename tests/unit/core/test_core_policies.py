@@ -219,8 +219,10 @@ async def test_a_refusal_is_explained_by_the_rules_that_were_looked_at() -> None
     assert told["reason"] == "missing_capability"
     assert told["missing_capability"] == "update"
     assert told["deciding_rule"] == {
-        "path": "secret/data/app/+", "capabilities": ["read"], "from": [{"policy": "app", "line": 3}],
-    }  # fmt: skip
+        "path": "secret/data/app/+",
+        "capabilities": ["read"],
+        "from": [{"policy": "app", "line": 3}],
+    }
     assert [one["path"] for one in told["other_rules"]] == ["secret/data/*"]
     assert (await why(node, path="elsewhere"))["reason"] == "no_rule"
     assert (await why(node, path="secret/data/other"))["allowed"]

@@ -165,9 +165,15 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
     node = await Limited().bootstrap()
     await node.limit("q", path="secret/", rate="2.5", interval="10s", block_interval=7, role="r", group_by="none")
     assert await node.ask("read", "sys/quotas/rate-limit/q") == {
-        "name": "q", "type": "rate-limit", "path": "secret/", "role": "r", "rate": 2.5, "interval": 10,
-        "block_interval": 7, "group_by": "none",
-    }  # fmt: skip
+        "name": "q",
+        "type": "rate-limit",
+        "path": "secret/",
+        "role": "r",
+        "rate": 2.5,
+        "interval": 10,
+        "block_interval": 7,
+        "group_by": "none",
+    }
     assert await node.ask("list", "sys/quotas/rate-limit") == {"keys": ["q"]}
     with pytest.raises(AlreadyExists):
         await node.limit("other", path="secret", role="r", rate=1)

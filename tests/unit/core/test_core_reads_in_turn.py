@@ -99,8 +99,9 @@ async def test_what_changes_while_they_wait_for_their_turn_is_seen_by_all_that_c
         written = node.ask("update", "secret/data/0", {"data": {"is": f"v{version}"}})
         during = await asyncio.gather(read(node, 0), written, read(node, 0), read(node, 0, token=token))
         assert {text_of(during[place]) for place in (0, 2, 3)} <= {
-            b'{"is":"v%d"}' % (version - 1) if version else b'{"is":0}', b'{"is":"v%d"}' % version
-        }  # fmt: skip
+            b'{"is":"v%d"}' % (version - 1) if version else b'{"is":0}',
+            b'{"is":"v%d"}' % version,
+        }
         after = await asyncio.gather(read(node, 0), read(node, 0, token=token))
         assert [text_of(answer) for answer in after] == [b'{"is":"v%d"}' % version] * 2
     await node.ask("update", "auth/token/revoke", {"token": token})

@@ -59,9 +59,14 @@ class Person:
 def key_of(url: str) -> Key:
     data = from_url(url)
     return Key(
-        secret=secret_of(data["key"], "url"), issuer=data["issuer"], account_name=data["account_name"],
-        algorithm="SHA1", digits=6, period_s=30, skew=1,
-    )  # fmt: skip
+        secret=secret_of(data["key"], "url"),
+        issuer=data["issuer"],
+        account_name=data["account_name"],
+        algorithm="SHA1",
+        digits=6,
+        period_s=30,
+        skew=1,
+    )
 
 
 def waits_for(response: Response) -> dict[str, Any]:

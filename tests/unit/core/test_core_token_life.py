@@ -239,12 +239,18 @@ async def test_a_token_bound_to_networks_is_good_from_nowhere_else(node: CoreNod
 @in_node
 async def test_a_role_bounds_what_is_made_by_it(node: CoreNode) -> None:
     await node.ask(
-        "update", "auth/token/roles/ci",
+        "update",
+        "auth/token/roles/ci",
         {
-            "allowed_policies": ["own", "extra"], "disallowed_policies": "default", "orphan": True, "renewable": False,
-            "token_period": "2h", "token_num_uses": 7, "token_explicit_max_ttl": "30h",
+            "allowed_policies": ["own", "extra"],
+            "disallowed_policies": "default",
+            "orphan": True,
+            "renewable": False,
+            "token_period": "2h",
+            "token_num_uses": 7,
+            "token_explicit_max_ttl": "30h",
         },
-    )  # fmt: skip
+    )
     made = await auth(node, "create/ci", num_uses=100)
     assert made["policies"] == ["extra", "own"]
     assert (made["orphan"], made["renewable"], made["num_uses"], made["lease_duration"]) == (True, False, 7, 7200)

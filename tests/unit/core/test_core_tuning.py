@@ -15,9 +15,12 @@ async def test_settings_are_shown_as_set_and_as_they_count() -> None:
     await node.ask("update", "sys/mounts/team", {"type": "kv", "config": config})
     shown = (await node.ask("read", "sys/mounts/team"))["config"]
     assert shown == {
-        "default_lease_ttl": 3600, "max_lease_ttl": 0, "force_no_cache": False, "listing_visibility": "unauth",
+        "default_lease_ttl": 3600,
+        "max_lease_ttl": 0,
+        "force_no_cache": False,
+        "listing_visibility": "unauth",
         "audit_non_hmac_request_keys": ["a", "b"],
-    }  # fmt: skip
+    }
     tuned = await node.ask("read", "sys/mounts/team/tune")
     assert (tuned["default_lease_ttl"], tuned["max_lease_ttl"]) == (3600, 768 * 3600)
     await node.ask("update", "sys/mounts/team/tune", {"default_lease_ttl": "system", "max_lease_ttl": "2h"})

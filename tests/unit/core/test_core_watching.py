@@ -139,8 +139,12 @@ async def test_a_folder_is_watched_at_any_depth_and_of_nothing_beside_it() -> No
             await rig.put(path)
         assert [await change(team) for _ in range(2)] == [("team/a", "written", 1), ("team/x/y/z", "written", 1)]
         assert [(await change(everything))[0] for _ in range(5)] == [
-            "teams", "team", "team/a", "other/team/a", "team/x/y/z",
-        ]  # fmt: skip
+            "teams",
+            "team",
+            "team/a",
+            "other/team/a",
+            "team/x/y/z",
+        ]
 
 
 async def test_namespaces_are_watched_apart_and_a_watch_ends_with_its_namespace() -> None:
@@ -372,8 +376,9 @@ async def test_a_watch_is_audited_as_a_read_when_it_begins_and_when_it_is_refuse
             await ends(watch)
         refused = [entry for entry in device.entries if entry.path == "secret/data/db"]
         assert [(entry.type, entry.error) for entry in refused] == [
-            ("request", "UNAUTHENTICATED"), ("response", "UNAUTHENTICATED"),
-        ]  # fmt: skip
+            ("request", "UNAUTHENTICATED"),
+            ("response", "UNAUTHENTICATED"),
+        ]
 
 
 async def test_watches_are_bounded() -> None:

@@ -40,8 +40,9 @@ def test_good_certificates_pass(folder: Path) -> None:
     assert {finding.result for finding in found.values()} == {"pass"}
     assert set(found) == {
         *(f"certificate.{section}.{what}" for section in ("api", "cluster") for what in ("key", "chain", "validity")),
-        "certificate.api.names", "certificate.cluster.name",
-    }  # fmt: skip
+        "certificate.api.names",
+        "certificate.cluster.name",
+    }
 
 
 @pytest.mark.parametrize(("days", "result"), [(69, "pass"), (71, "warn"), (101, "fail"), (-2, "fail")])
@@ -95,9 +96,13 @@ def test_another_nodes_certificate_fails_on_the_peer_port(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("advertise", "result"),
     [
-        ("127.0.0.1:1", "pass"), ("a.example.org:1", "pass"), ("node-1:1", "pass"),
-        ("127.0.0.2:1", "fail"), ("a.b.example.org:1", "fail"), ("example.org:1", "fail"),
+        ("127.0.0.1:1", "pass"),
+        ("a.example.org:1", "pass"),
+        ("node-1:1", "pass"),
+        ("127.0.0.2:1", "fail"),
+        ("a.b.example.org:1", "fail"),
+        ("example.org:1", "fail"),
     ],
-)  # fmt: skip
+)
 def test_the_advertised_host_must_be_among_the_names(folder: Path, advertise: str, result: str) -> None:
     assert results(folder, advertise=advertise)["certificate.api.names"].result == result

@@ -36,9 +36,12 @@ def test_a_folder_of_another_user_is_reported() -> None:
 @pytest.mark.parametrize(
     ("free", "total", "result"),
     [
-        (50 * GIB, 100 * GIB, "pass"), (5 * GIB, 100 * GIB, "warn"), (GIB, 2 * GIB, "warn"), (2**20, 100 * GIB, "fail"),
+        (50 * GIB, 100 * GIB, "pass"),
+        (5 * GIB, 100 * GIB, "warn"),
+        (GIB, 2 * GIB, "warn"),
+        (2**20, 100 * GIB, "fail"),
     ],
-)  # fmt: skip
+)
 def test_little_space_warns_and_none_fails(free: int, total: int, result: str) -> None:
     assert data_folder.judge_space(free, total).result == result
 
@@ -88,10 +91,14 @@ def test_the_hosts_limits() -> None:
 @pytest.mark.parametrize(
     ("mode", "problem", "swap", "result"),
     [
-        ("auto", "", True, "pass"), ("on", "no", False, "fail"), ("auto", "no", True, "warn"),
-        ("auto", "no", False, "pass"), ("off", "", True, "warn"), ("off", "", False, "pass"),
+        ("auto", "", True, "pass"),
+        ("on", "no", False, "fail"),
+        ("auto", "no", True, "warn"),
+        ("auto", "no", False, "pass"),
+        ("off", "", True, "warn"),
+        ("off", "", False, "pass"),
     ],
-)  # fmt: skip
+)
 def test_memory_that_cannot_be_locked_matters_where_there_is_swap(
     mode: str, problem: str, swap: bool, result: str
 ) -> None:

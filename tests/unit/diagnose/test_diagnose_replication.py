@@ -5,9 +5,13 @@ import pytest
 from holdfast.server.diagnose.cluster import judge_replication
 
 REPORTS = {
-    "node_id": "paris", "connection_status": "connected", "last_heartbeat": "2026", "state": "following",
-    "lag_entries": 3, "lag_ms": 200,
-}  # fmt: skip
+    "node_id": "paris",
+    "connection_status": "connected",
+    "last_heartbeat": "2026",
+    "state": "following",
+    "lag_entries": 3,
+    "lag_ms": 200,
+}
 FOLLOWS = {"mode": "secondary", "trouble": "", "whole": True, "activity": "following", "lag_entries": 0, "lag_ms": 10}
 
 

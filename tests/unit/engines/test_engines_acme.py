@@ -351,10 +351,17 @@ async def test_directories_are_open_as_they_are_configured() -> None:
 
 @pytest.mark.parametrize(
     "change",
-    [{"allowed_roles": "none"}, {"default_directory_policy": "role:none"}, {"default_directory_policy": "open"},
-     {"dns_resolver": "dns.example.com:53"}, {"dns_resolver": "10.0.0.2"}, {"eab_policy": "maybe"},
-     {"allowed_issuers": "none"}, {"allowed_addresses": "everywhere"}],
-)  # fmt: skip
+    [
+        {"allowed_roles": "none"},
+        {"default_directory_policy": "role:none"},
+        {"default_directory_policy": "open"},
+        {"dns_resolver": "dns.example.com:53"},
+        {"dns_resolver": "10.0.0.2"},
+        {"eab_policy": "maybe"},
+        {"allowed_issuers": "none"},
+        {"allowed_addresses": "everywhere"},
+    ],
+)
 async def test_a_wrong_configuration_is_refused(change: dict[str, str]) -> None:
     made = await node()
     with pytest.raises(InvalidArgument):

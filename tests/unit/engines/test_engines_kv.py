@@ -39,9 +39,14 @@ async def test_a_written_secret_reads_back_with_its_metadata() -> None:
 async def test_json_survives_exactly() -> None:
     node = await CoreNode().bootstrap()
     data = {
-        "big": 2**400 + 1, "negative": -(10**30), "float": 0.1, "nested": {"a": [1, {"b": None}], "": True},
-        "text": "ä\u2028\U0001f511\x00\"\\", "empty": {}, "list": [],
-    }  # fmt: skip
+        "big": 2**400 + 1,
+        "negative": -(10**30),
+        "float": 0.1,
+        "nested": {"a": [1, {"b": None}], "": True},
+        "text": 'ä\u2028\U0001f511\x00"\\',
+        "empty": {},
+        "list": [],
+    }
     await put(node, "x", data)
     answer = (await get(node, "x"))["data"]
     assert answer == data
@@ -52,11 +57,17 @@ async def test_json_survives_exactly() -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        {"a": float("nan")}, {"a": [float("inf")]}, {1: "a"}, {"a": {None: 1}}, {"a": b"bytes"},
-        {"a": "x" * (DATA_BYTES_MAX - len('{"a":""}') + 1)}, {"a": 10**4300}, {"a": "\ud800"},
+        {"a": float("nan")},
+        {"a": [float("inf")]},
+        {1: "a"},
+        {"a": {None: 1}},
+        {"a": b"bytes"},
+        {"a": "x" * (DATA_BYTES_MAX - len('{"a":""}') + 1)},
+        {"a": 10**4300},
+        {"a": "\ud800"},
     ],
     ids=["nan", "infinity", "int-name", "none-name", "bytes", "too-large", "too-many-digits", "lone-surrogate"],
-)  # fmt: skip
+)
 async def test_data_that_cannot_be_kept_exactly_is_refused_with_the_field_named(data: dict[Any, Any]) -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument) as refusal:
@@ -241,9 +252,11 @@ async def test_delete_version_after_hides_new_versions_in_time_and_undelete_star
 async def test_metadata_is_written_read_and_replaced() -> None:
     node = await CoreNode().bootstrap()
     settings = {
-        "max_versions": "3", "cas_required": "true", "delete_version_after": "3h25m19s",
+        "max_versions": "3",
+        "cas_required": "true",
+        "delete_version_after": "3h25m19s",
         "custom_metadata": {"owner": "team-a"},
-    }  # fmt: skip
+    }
     assert await node.ask("create", "secret/metadata/x", settings) is None
     assert await node.ask("read", "secret/metadata/x") == {
         "cas_required": True,

@@ -66,10 +66,15 @@ async def test_versions_that_are_turned_on_make_what_was_there_version_one() -> 
 
 @pytest.mark.parametrize(
     ("operation", "path", "data"),
-    [("patch", "data", {"data": {"w": "2"}}), ("update", "delete", {"versions": [1]}), ("delete", "data", None),
-     ("update", "destroy", {"versions": [1]}), ("update", "metadata", {"max_versions": 3}),
-     ("delete", "metadata", None)],
-)  # fmt: skip
+    [
+        ("patch", "data", {"data": {"w": "2"}}),
+        ("update", "delete", {"versions": [1]}),
+        ("delete", "data", None),
+        ("update", "destroy", {"versions": [1]}),
+        ("update", "metadata", {"max_versions": 3}),
+        ("delete", "metadata", None),
+    ],
+)
 async def test_the_first_change_after_turning_versions_on_may_be_any(operation: str, path: str, data: Any) -> None:
     node = await with_plain_mount()
     await node.ask("update", "plain/a", {"v": "one"})

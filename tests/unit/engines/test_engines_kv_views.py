@@ -159,8 +159,10 @@ async def test_a_deleted_secret_is_recovered_whole_until_its_window_is_over() ->
     assert answer["data"] is None
     assert answer["metadata"]["deletion_time"]
     for operation, path, data in (
-        ("read", "data", {"details": True}), ("update", "data", {"text": "b"}), ("update", "undelete", {"versions": 1}),
-    ):  # fmt: skip
+        ("read", "data", {"details": True}),
+        ("update", "data", {"text": "b"}),
+        ("update", "undelete", {"versions": 1}),
+    ):
         with pytest.raises(FailedPrecondition):
             await node.ask(operation, f"secret/{path}/app", data)
     listed = await node.ask("list", "secret/metadata", {"details": True, "deleted": True})

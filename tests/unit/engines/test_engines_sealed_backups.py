@@ -38,10 +38,14 @@ async def test_a_restored_secret_has_its_resource_policy() -> None:
     [
         ("secret/data/a", {"text": "a"}, "secret/backup/a", "secret/restore"),
         ("transit/versions/a", {}, "transit/sealed-backup/a", "transit/sealed-restore"),
-        ("pki/managed/certificates/a", {"subject": "CN=a", "key_type": "ec"}, "pki/managed/backup/a",
-         "pki/managed/restore"),
+        (
+            "pki/managed/certificates/a",
+            {"subject": "CN=a", "key_type": "ec"},
+            "pki/managed/backup/a",
+            "pki/managed/restore",
+        ),
     ],
-)  # fmt: skip
+)
 async def test_a_backup_is_restored_only_by_who_may_create_what_it_holds(
     make: str, data: dict[str, str], backup: str, restore: str
 ) -> None:

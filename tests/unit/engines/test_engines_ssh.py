@@ -38,10 +38,15 @@ async def certificate(node: CoreNode, **data: Any) -> SSHCertificate:
 async def test_a_certificate_says_what_role_and_request_say() -> None:
     node = await ssh(
         {
-            **USERS, "allowed_users": "ada, bob", "default_user": "ada", "ttl": "30m", "max_ttl": "1h",
-            "default_extensions": {"permit-pty": ""}, "default_critical_options": {"force-command": "ls"},
+            **USERS,
+            "allowed_users": "ada, bob",
+            "default_user": "ada",
+            "ttl": "30m",
+            "max_ttl": "1h",
+            "default_extensions": {"permit-pty": ""},
+            "default_critical_options": {"force-command": "ls"},
         }
-    )  # fmt: skip
+    )
     found = await certificate(node)
     assert (found.valid_principals, found.extensions) == ([b"ada"], {b"permit-pty": b""})
     assert found.critical_options == {b"force-command": b"ls"}
@@ -115,12 +120,15 @@ async def test_lengths_of_keys_are_allowed_by_type() -> None:
 async def test_users_may_be_named_by_the_identity_of_who_asks() -> None:
     node = await ssh(
         {
-            **USERS, "allowed_users": "{{identity.entity.name}}", "allowed_users_template": True,
-            "default_user": "{{identity.entity.name}}", "default_user_template": True,
+            **USERS,
+            "allowed_users": "{{identity.entity.name}}",
+            "allowed_users_template": True,
+            "default_user": "{{identity.entity.name}}",
+            "default_user_template": True,
             "default_extensions": {"login@github.com": "{{identity.entity.metadata.github}}"},
             "default_extensions_template": True,
         }
-    )  # fmt: skip
+    )
     rule = 'path "ssh/sign/*" { capabilities = ["update"] }'
     await node.ask("update", "sys/policies/acl/sign", {"policy": rule})
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})

@@ -22,10 +22,13 @@ async def totp() -> CoreNode:
 @pytest.mark.parametrize(
     ("algorithm", "length", "time", "code"),
     [
-        ("SHA1", 20, 59, "94287082"), ("SHA256", 32, 59, "46119246"), ("SHA512", 64, 59, "90693936"),
-        ("SHA1", 20, 20_000_000_000, "65353130"), ("SHA512", 64, 20_000_000_000, "47863826"),
+        ("SHA1", 20, 59, "94287082"),
+        ("SHA256", 32, 59, "46119246"),
+        ("SHA512", 64, 59, "90693936"),
+        ("SHA1", 20, 20_000_000_000, "65353130"),
+        ("SHA512", 64, 20_000_000_000, "47863826"),
     ],
-)  # fmt: skip
+)
 def test_codes_are_those_of_rfc_6238(algorithm: str, length: int, time: int, code: str) -> None:
     secret = (b"1234567890" * 7)[:length]
     key = Key(secret=secret, issuer="", account_name="", algorithm=algorithm, digits=8, period_s=30, skew=1)
@@ -74,9 +77,13 @@ async def test_a_key_that_is_made_here_is_shown_once_as_a_url_and_a_qr_code() ->
     width, height = struct.unpack(">II", image[16:24])
     assert 100 < width == height <= 200
     assert from_url(made["url"]) == {
-        "key": secret, "issuer": "Acme & Söhne", "account_name": "ada lovelace@example.com", "algorithm": "SHA256",
-        "digits": 8, "period": 60,
-    }  # fmt: skip
+        "key": secret,
+        "issuer": "Acme & Söhne",
+        "account_name": "ada lovelace@example.com",
+        "algorithm": "SHA256",
+        "digits": 8,
+        "period": 60,
+    }
     assert "url" not in await node.ask("read", "totp/keys/a")
     assert await node.ask("update", "totp/keys/a", {**wanted, "exported": False}) is None
 

@@ -47,9 +47,11 @@ Headers = list[tuple[bytes, bytes]]
 def headers() -> Headers:
     """Of a request that botocore signed now."""
     request = AWSRequest(
-        "POST", "https://127.0.0.1:8200/", data=BODY,
+        "POST",
+        "https://127.0.0.1:8200/",
+        data=BODY,
         headers={"X-Amz-Target": "secretsmanager.GetSecretValue", "Content-Type": "application/x-amz-json-1.1"},
-    )  # fmt: skip
+    )
     SigV4Auth(Credentials("AKID", SECRET, "a-token"), "secretsmanager", "eu-central-1").add_auth(request)
     found = {name.lower().encode(): value.encode() for name, value in request.headers.items()}
     return list({b"host": b"127.0.0.1:8200", **found}.items())

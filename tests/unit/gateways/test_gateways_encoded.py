@@ -27,5 +27,6 @@ async def test_a_batch_is_encoded_once(tmp_path: Path) -> None:
     async with asyncio.timeout(30), served(tmp_path, methods_of(SERVICE, service)) as front, front.channel() as channel:
         answer = await channel.unary_unary("/holdfast.v1.KvService/BatchGet")(asked.SerializeToString())
     assert [one.error.message for one in pb.BatchGetResponse.FromString(answer).results] == [
-        "secret/data/a", "secret/data/b",
-    ]  # fmt: skip
+        "secret/data/a",
+        "secret/data/b",
+    ]

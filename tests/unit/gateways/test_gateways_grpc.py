@@ -206,9 +206,12 @@ async def test_a_stop_waits_for_calls_and_ends_endless_streams_at_once(tmp_path:
 async def test_reflection_knows_services_methods_and_fields_in_both_versions(tmp_path: Path) -> None:
     async with serving(tmp_path) as (_, channel, __):
         names = [
-            SERVICE.full_name, f"{SERVICE.full_name}.SaveSnapshot", "holdfast.v1.StoredSnapshot.name",
-            "grpc.reflection.v1.ServerReflection", "holdfast.v1.SnapshotService.Nothing",
-        ]  # fmt: skip
+            SERVICE.full_name,
+            f"{SERVICE.full_name}.SaveSnapshot",
+            "holdfast.v1.StoredSnapshot.name",
+            "grpc.reflection.v1.ServerReflection",
+            "holdfast.v1.SnapshotService.Nothing",
+        ]
         asked = [reflection_pb2.ServerReflectionRequest(file_containing_symbol=name) for name in names]
         asked.append(reflection_pb2.ServerReflectionRequest(list_services=""))
         for version in ("v1", "v1alpha"):

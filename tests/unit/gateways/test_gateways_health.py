@@ -31,9 +31,12 @@ async def test_every_service_serves_exactly_while_the_node_is_active_or_standby(
     await health.start()
     assert await shown(health, "") == NOT_SERVING
     for state, expected in [
-        ("active", SERVING), ("sealed", NOT_SERVING), ("standby", SERVING), ("no_leader", NOT_SERVING),
         ("active", SERVING),
-    ]:  # fmt: skip
+        ("sealed", NOT_SERVING),
+        ("standby", SERVING),
+        ("no_leader", NOT_SERVING),
+        ("active", SERVING),
+    ]:
         states.append(state)
         health.refresh()
         await becomes(health, expected)

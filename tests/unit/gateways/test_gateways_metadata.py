@@ -65,10 +65,17 @@ def test_a_key_given_twice_is_refused() -> None:
 @pytest.mark.parametrize(
     ("sent", "expected"),
     [
-        (None, 30.0), ("5S", 5.0), ("5000m", 5.0), ("250000u", 0.25), ("1M", 60.0), ("90S", 90.0), ("1H", 90.0),
-        ("0n", 0.001), ("99999999H", 90.0),
+        (None, 30.0),
+        ("5S", 5.0),
+        ("5000m", 5.0),
+        ("250000u", 0.25),
+        ("1M", 60.0),
+        ("90S", 90.0),
+        ("1H", 90.0),
+        ("0n", 0.001),
+        ("99999999H", 90.0),
     ],
-)  # fmt: skip
+)
 def test_the_deadline_is_the_clients_up_to_ninety_seconds(sent: str | None, expected: float) -> None:
     assert parsed(*([("grpc-timeout", sent)] if sent else [])).timeout_s == expected
 

@@ -54,10 +54,14 @@ async def asks_and_never_reads(front: Served, calls: int) -> asyncio.StreamWrite
     head = b"".join(
         field(name, value)
         for name, value in (
-            (b":method", b"POST"), (b":scheme", b"https"), (b":path", PATH.encode()), (b":authority", b"localhost"),
-            (b"content-type", b"application/grpc"), (b"te", b"trailers"),
+            (b":method", b"POST"),
+            (b":scheme", b"https"),
+            (b":path", PATH.encode()),
+            (b":authority", b"localhost"),
+            (b"content-type", b"application/grpc"),
+            (b"te", b"trailers"),
         )
-    )  # fmt: skip
+    )
     for stream in range(1, 2 * calls, 2):
         writer.write(framed(HEADERS, END_HEADERS, stream, head) + framed(DATA, END_STREAM, stream, frame(b"")))
     return writer
@@ -115,8 +119,13 @@ async def test_so_they_are_over_http(protocol: str, monkeypatch: pytest.MonkeyPa
             held.append((event["status"], interceptor.outflow.held_bytes))
 
     scope = {
-        "method": "GET", "path": "/", "raw_path": b"/v1/secret/x", "query_string": b"", "headers": [], "extensions": {},
-    }  # fmt: skip
+        "method": "GET",
+        "path": "/",
+        "raw_path": b"/v1/secret/x",
+        "query_string": b"",
+        "headers": [],
+        "extensions": {},
+    }
     await gateway(scope, receive, send)
     interceptor.outflow = Outflow(bytes_max=MIB - 1, kept=0)
     await gateway(scope, receive, send)

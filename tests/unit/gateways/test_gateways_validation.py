@@ -88,8 +88,12 @@ def test_other_tokens_are_refused(token: str) -> None:
 @given(st.text())
 def test_checks_end_in_an_answer_or_in_invalid_argument(text: str) -> None:
     checks: list[Callable[[str], str]] = [
-        v.check_mount, v.check_path, v.check_folder, v.check_logical_path, v.decode_page_token
-    ]  # fmt: skip
+        v.check_mount,
+        v.check_path,
+        v.check_folder,
+        v.check_logical_path,
+        v.decode_page_token,
+    ]
     for check in checks:
         try:
             check(text)

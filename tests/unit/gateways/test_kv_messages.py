@@ -23,8 +23,12 @@ def test_what_protobuf_would_make_of_them_is_sent() -> None:
 
 @pytest.mark.parametrize("message", ["", "nothing is there", "é" * 200])
 def test_a_failure_stands_among_them(message: str) -> None:
-    sent = b"".join([*secret_in_batch({"data": {"a": 1}, "metadata": {"version": 1, "created_time": ""}}, None),
-                     failure_in_batch(NotFound(message))])  # fmt: skip
+    sent = b"".join(
+        [
+            *secret_in_batch({"data": {"a": 1}, "metadata": {"version": 1, "created_time": ""}}, None),
+            failure_in_batch(NotFound(message)),
+        ]
+    )
     found, failed = pb.BatchGetResponse.FromString(sent).results
     assert found.secret.data == b'{"a":1}'
     assert (failed.error.reason, failed.error.message) == ("NOT_FOUND", message)

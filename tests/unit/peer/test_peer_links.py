@@ -250,8 +250,7 @@ async def test_raft_sessions_wait_until_consensus_is_bound(certs: Certs) -> None
         one.network.set_peers({"node-2": network.address})
         await eventually(lambda: one.network.stats().dial_failures.get("not_ready"))
         got: list[bytes] = []
-        network.bind(on_message=lambda _, m: got.append(m), on_connected=lambda _: None,
-                     on_disconnected=lambda _: None)  # fmt: skip
+        network.bind(on_message=lambda _, m: got.append(m), on_connected=lambda _: None, on_disconnected=lambda _: None)
         await eventually(lambda: one.connected("node-2"))
         one.network.send("node-2", b"now")
         await eventually(lambda: got == [b"now"])
@@ -317,12 +316,16 @@ def test_unfit_settings_are_refused_at_once_and_say_what_to_do(certs: Certs, tmp
         PeerNetwork(node_id="node-4", bind="127.0.0.1:0", tls=certs.tls("node-4"))
     mixed = certs.tls("node-1")
     with pytest.raises(FailedPrecondition, match="private key"):
-        PeerNetwork(node_id="node-1", bind="127.0.0.1:0", tls=type(mixed)(
-            mixed.cert_file, certs.good / "node-2.key", mixed.ca_file))  # fmt: skip
+        PeerNetwork(
+            node_id="node-1",
+            bind="127.0.0.1:0",
+            tls=type(mixed)(mixed.cert_file, certs.good / "node-2.key", mixed.ca_file),
+        )
     (tmp_path / "ca.crt").write_text("nothing")
     with pytest.raises(FailedPrecondition, match="CA"):
-        PeerNetwork(node_id="node-1", bind="127.0.0.1:0", tls=type(mixed)(
-            mixed.cert_file, mixed.key_file, tmp_path / "ca.crt"))  # fmt: skip
+        PeerNetwork(
+            node_id="node-1", bind="127.0.0.1:0", tls=type(mixed)(mixed.cert_file, mixed.key_file, tmp_path / "ca.crt")
+        )
 
 
 async def test_a_port_that_is_taken_is_a_clear_error(certs: Certs) -> None:

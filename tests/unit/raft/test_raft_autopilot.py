@@ -33,9 +33,14 @@ def piloted(
 
 @pytest.mark.parametrize(
     ("change", "healthy"),
-    [({}, True), ({"connected": False}, False), ({"contact_s": 989.0}, False), ({"lost": True}, False),
-     ({"last_index": 0}, False)],
-)  # fmt: skip
+    [
+        ({}, True),
+        ({"connected": False}, False),
+        ({"contact_s": 989.0}, False),
+        ({"lost": True}, False),
+        ({"last_index": 0}, False),
+    ],
+)
 def test_a_member_is_healthy_that_was_in_contact_and_keeps_up(change: dict[str, object], healthy: bool) -> None:
     seen = views("abc")
     seen["b"] = dataclasses.replace(seen["b"], **change)
@@ -99,11 +104,16 @@ def test_what_is_left_has_min_quorum_voters_and_a_healthy_quorum() -> None:
 
 @pytest.mark.parametrize(
     ("change", "field"),
-    [({"dead_server_last_contact_threshold_s": 59.9}, "dead_server_last_contact_threshold"),
-     ({"cleanup_dead_servers": True}, "min_quorum"), ({"cleanup_dead_servers": True, "min_quorum": 2}, "min_quorum"),
-     ({"last_contact_threshold_s": 0}, "last_contact_threshold"), ({"max_trailing_logs": 0}, "max_trailing_logs"),
-     ({"min_quorum": 2**60}, "configuration"), ({"server_stabilization_time_s": -1.0}, "configuration")],
-)  # fmt: skip
+    [
+        ({"dead_server_last_contact_threshold_s": 59.9}, "dead_server_last_contact_threshold"),
+        ({"cleanup_dead_servers": True}, "min_quorum"),
+        ({"cleanup_dead_servers": True, "min_quorum": 2}, "min_quorum"),
+        ({"last_contact_threshold_s": 0}, "last_contact_threshold"),
+        ({"max_trailing_logs": 0}, "max_trailing_logs"),
+        ({"min_quorum": 2**60}, "configuration"),
+        ({"server_stabilization_time_s": -1.0}, "configuration"),
+    ],
+)
 def test_a_configuration_that_makes_no_sense_is_refused(change: dict[str, object], field: str) -> None:
     error = raises(lambda: validate_config(msgspec.structs.replace(AutopilotConfig(), **change)))
     assert isinstance(error, InvalidArgument)

@@ -44,9 +44,15 @@ def test_unsafe_parts_are_overridden_by_their_exact_names_and_refuse(name: str) 
 
 @pytest.mark.parametrize(
     "name",
-    ["_onTick", "_SyncObj__onMessageReceived", "_SyncObj__onBecomeLeader", "_SyncObj__onNodeConnected",
-     "_SyncObj__onNodeDisconnected", "_SyncObj__generateRaftTimeout"],
-)  # fmt: skip
+    [
+        "_onTick",
+        "_SyncObj__onMessageReceived",
+        "_SyncObj__onBecomeLeader",
+        "_SyncObj__onNodeConnected",
+        "_SyncObj__onNodeDisconnected",
+        "_SyncObj__generateRaftTimeout",
+    ],
+)
 def test_overrides_have_the_names_that_the_base_looks_up(name: str) -> None:
     base, ours = getattr(pysyncobj.syncobj.SyncObj, name), getattr(type(Alone().machine), name)
     assert base is not ours

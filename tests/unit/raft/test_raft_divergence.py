@@ -99,10 +99,18 @@ def test_a_follower_reports_its_state_and_stops_only_when_a_majority_has_another
         node.hear(
             "b",
             Append(
-                term=1, prev_index=last.index, prev_term=1, prev_digest=last.digest, commit=last.index, stamp=2,
-                trim=0, quorum_age_ms=0, sample=sample, agreed=agreed,
+                term=1,
+                prev_index=last.index,
+                prev_term=1,
+                prev_digest=last.digest,
+                commit=last.index,
+                stamp=2,
+                trim=0,
+                quorum_age_ms=0,
+                sample=sample,
+                agreed=agreed,
             ),
-        )  # fmt: skip
+        )
 
     node.append(entries, previous=first, term=1, commit=2)
     own = node.machine.machine.state_digest
@@ -111,9 +119,12 @@ def test_a_follower_reports_its_state_and_stops_only_when_a_majority_has_another
     assert node.only(AppendReply, "b").state == mark(2, own), "the leader alone does not decide"
     heartbeat(mark(2, own), mark(2, own))
     heartbeat(mark(2), mark(1))
-    error = raises(lambda: heartbeat(mark(2), mark(3, WRONG)) or node.append(
-        entries_of(entries[-1], put(b"k", b"w"), term=1), previous=entries[-1], term=1, commit=3
-    ))  # fmt: skip
+    error = raises(
+        lambda: (
+            heartbeat(mark(2), mark(3, WRONG))
+            or node.append(entries_of(entries[-1], put(b"k", b"w"), term=1), previous=entries[-1], term=1, commit=3)
+        )
+    )
     assert isinstance(error, Diverged), "what is agreed waits until this node has come so far"
 
 

@@ -499,10 +499,14 @@ def test_stop_does_not_wait_for_a_hung_disk_for_ever() -> None:
     async def main() -> None:
         store, fatal = HangingStore(), list[Fatal]()
         node = RaftNode(
-            member=member("a"), initial_members=members("a"), journal_store=store, state=MemoryHome(),
-            links=LoopLinks(LoopNetwork(), "a"), runtime=Runtime(rng=random.Random(1), on_fatal=fatal.append),
+            member=member("a"),
+            initial_members=members("a"),
+            journal_store=store,
+            state=MemoryHome(),
+            links=LoopLinks(LoopNetwork(), "a"),
+            runtime=Runtime(rng=random.Random(1), on_fatal=fatal.append),
             timing=Timing(stop_s=0.05),
-        )  # fmt: skip
+        )
         await node.start()
         await until(lambda: node.status().ready)
         store.free.clear()

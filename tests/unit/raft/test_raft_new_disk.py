@@ -71,7 +71,7 @@ def test_a_new_disk_learns_from_a_leader_that_something_was_committed_before_it_
     first = node.machine.log.entry(1)
     heartbeat = Append(
         term=3, prev_index=9, prev_term=3, prev_digest=bytes(16), commit=1, stamp=1, trim=0, quorum_age_ms=0
-    )  # fmt: skip
+    )
     node.hear("b", heartbeat)
     assert not node.machine.log.founded, "the founding entry alone says nothing"
     node.hear("b", structs.replace(heartbeat, commit=5))

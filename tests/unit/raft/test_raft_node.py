@@ -110,9 +110,7 @@ async def test_many_writers_share_entries() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         before = leader.status().last_index
-        outcomes = await asyncio.gather(
-            *(leader.propose(put(b"k%d" % n, b"v"), timeout_s=WAIT_S) for n in range(200))
-        )  # fmt: skip
+        outcomes = await asyncio.gather(*(leader.propose(put(b"k%d" % n, b"v"), timeout_s=WAIT_S) for n in range(200)))
         assert all(isinstance(outcome, Applied) for outcome in outcomes)
         assert leader.status().last_index - before < 20
 

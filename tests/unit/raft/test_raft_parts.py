@@ -70,10 +70,18 @@ def test_messages_survive_the_wire() -> None:
 
 @pytest.mark.parametrize(
     "payload",
-    [b"", b"\x00", b"\xc1", msgspec.msgpack.encode([99, 1]), msgspec.msgpack.encode([3, -1, 0, 0, False]),
-     msgspec.msgpack.encode([3, "1", 0, 0, False]), msgspec.msgpack.encode([5, 1, 0, 0, b"short", 0, 0, 0, 0]),
-     b"\x91" * 5000, bytes(messages.MESSAGE_BYTES_MAX + 1)],
-)  # fmt: skip
+    [
+        b"",
+        b"\x00",
+        b"\xc1",
+        msgspec.msgpack.encode([99, 1]),
+        msgspec.msgpack.encode([3, -1, 0, 0, False]),
+        msgspec.msgpack.encode([3, "1", 0, 0, False]),
+        msgspec.msgpack.encode([5, 1, 0, 0, b"short", 0, 0, 0, 0]),
+        b"\x91" * 5000,
+        bytes(messages.MESSAGE_BYTES_MAX + 1),
+    ],
+)
 def test_bytes_that_are_no_message_are_malformed(payload: bytes) -> None:
     with pytest.raises(MalformedMessage):
         messages.decode(payload)
@@ -244,9 +252,9 @@ def test_unanswered_questions_are_asked_again_and_too_many_refused() -> None:
     assert not barriers.has_open
     assert barriers.unanswered("c", now_s=1.5, patience_s=0.3) == []
     assert barriers.has_open
-    barriers.answer(first, 3)
+    barriers.record_response(first, 3)
     second = barriers.ask("c", 2.0)
-    barriers.answer(second or 0, 3)
+    barriers.record_response(second or 0, 3)
     assert results == []
     barriers.fail(lambda: Unavailable("stopping"))
     assert isinstance(results[0], Unavailable)

@@ -477,9 +477,14 @@ def test_while_a_leader_is_in_contact_nobody_else_than_the_members_is_listened_t
         last = node.machine.log.last
         for message in (
             Append(9, last.index, last.term, last.digest, 0, 1, 0, 0),
-            Vote(9, 99, 8, True, "d.test:1"), PreVote(9, 99, 8, "d.test:1"), PreVoteReply(9, 9, False),
-            VoteReply(9, granted=False), AppendReply(9, False, 0, 0, 0, False), TimeoutNow(9), ReadIndex(9, 1),
-        ):  # fmt: skip
+            Vote(9, 99, 8, True, "d.test:1"),
+            PreVote(9, 99, 8, "d.test:1"),
+            PreVoteReply(9, 9, False),
+            VoteReply(9, granted=False),
+            AppendReply(9, False, 0, 0, 0, False),
+            TimeoutNow(9),
+            ReadIndex(9, 1),
+        ):
             node.transport.receive("d", encode(message))
         assert (node.machine.term, node.machine.role, node.machine.leader_id) == before
         assert "d" not in node.links.dialled

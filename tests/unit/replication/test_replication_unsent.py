@@ -233,11 +233,20 @@ async def test_leases_are_reapplied_with_their_indexes() -> None:
     london, now = sites.london, sites.london.runtime.now()
     revoked, issued = (
         LeaseEntry(
-            id=f"db/creds/app/{name}", issued=now, ttl_s=60, first_ttl_s=60, max_ttl_s=60, due=now, mount="uuid",
-            mount_type="database", mount_path="db/", mount_view="shared/mount/uuid", tokens="local/token",
+            id=f"db/creds/app/{name}",
+            issued=now,
+            ttl_s=60,
+            first_ttl_s=60,
+            max_ttl_s=60,
+            due=now,
+            mount="uuid",
+            mount_type="database",
+            mount_path="db/",
+            mount_view="shared/mount/uuid",
+            tokens="local/token",
         )
         for name in ("revoked", "issued")
-    )  # fmt: skip
+    )
 
     async def change(operation: Any, lease: LeaseEntry) -> None:
         txn = Transaction(london.consensus, london.barrier)

@@ -49,15 +49,25 @@ class Node:
         self.seal = await manager_of(self.consensus, seed=self.name)
         runtime = Runtime(self.clock, random_bytes=stream(self.name + "r"), on_fatal=self.fatal.append)
         self.giver = KeySender(
-            self.seal, self.consensus, self.port, node_id=self.name, share_with_peers=self.share,
+            self.seal,
+            self.consensus,
+            self.port,
+            node_id=self.name,
+            share_with_peers=self.share,
             runtime=runtime,
-            check=lambda: None, trusts=self.trusts,
+            check=lambda: None,
+            trusts=self.trusts,
             on_handover=lambda why, receiver, outcome: self.handovers.append((why, outcome)),
-        )  # fmt: skip
+        )
         self.receiver = KeyReceiver(
-            self.seal, self.consensus, self.port, node_id=self.name, ask=self.ask, runtime=runtime,
+            self.seal,
+            self.consensus,
+            self.port,
+            node_id=self.name,
+            ask=self.ask,
+            runtime=runtime,
             lost_quorum=lambda: self.lost_quorum,
-        )  # fmt: skip
+        )
         self.receiver.start()
 
     async def trusts(self, node_id: str) -> bool:

@@ -32,7 +32,9 @@ async def test_the_log_warns_of_a_certificate_before_it_ends_and_at_its_end(tmp_
         now_s += again_s
         await certificates.step()
     assert [(line["event"], line["port"]) for line in logs] == [
-        ("certificate_expires_soon", "api"), ("certificate_expires_soon", "cluster"),
-        ("certificate_expired", "api"), ("certificate_expired", "cluster"),
-    ]  # fmt: skip
+        ("certificate_expires_soon", "api"),
+        ("certificate_expires_soon", "cluster"),
+        ("certificate_expired", "api"),
+        ("certificate_expired", "cluster"),
+    ]
     assert "certs renew DIR node-1" in logs[0]["advice"]

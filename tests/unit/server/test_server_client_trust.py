@@ -28,9 +28,13 @@ class Port:
 async def started() -> tuple[CoreNode, Port, ClientTrust]:
     node, port = await CoreNode(methods=[CertMethod()]).bootstrap(), Port()
     trust = ClientTrust(
-        node.consensus, barrier=node.open_barrier, methods={"cert": CertMethod()}, trust=port.trust,
-        takes=lambda pem: pem not in port.refuses, clock=lambda: node.time,
-    )  # fmt: skip
+        node.consensus,
+        barrier=node.open_barrier,
+        methods={"cert": CertMethod()},
+        trust=port.trust,
+        takes=lambda pem: pem not in port.refuses,
+        clock=lambda: node.time,
+    )
     return node, port, trust
 
 

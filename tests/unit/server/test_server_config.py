@@ -167,8 +167,10 @@ def node_files(tmp_path: Path) -> Path:
     config = good()
     for section in ("api", "cluster"):
         config[section]["tls"] = {
-            "cert_file": "certs/node-1.crt", "key_file": "certs/node-1.key", "ca_file": "certs/ca.crt"
-        }  # fmt: skip
+            "cert_file": "certs/node-1.crt",
+            "key_file": "certs/node-1.key",
+            "ca_file": "certs/ca.crt",
+        }
     (tmp_path / "node.yaml").write_text(yaml.safe_dump(config))
     return tmp_path
 
@@ -213,8 +215,10 @@ def test_another_nodes_certificate_is_refused_on_the_cluster_port(node_files: Pa
     file = node_files / "node.yaml"
     config = yaml.safe_load(file.read_text())
     config["cluster"]["tls"] = {
-        "cert_file": "certs/node-2.crt", "key_file": "certs/node-2.key", "ca_file": "certs/ca.crt"
-    }  # fmt: skip
+        "cert_file": "certs/node-2.crt",
+        "key_file": "certs/node-2.key",
+        "ca_file": "certs/ca.crt",
+    }
     file.write_text(yaml.safe_dump(config))
     with pytest.raises(ConfigError, match=r"cluster\.tls\.cert_file: issued to node-2, but node_id is node-1"):
         preflight(node_files)

@@ -82,9 +82,12 @@ async def create(node: CoreNode, **options: Any) -> JoinToken:
 
 async def redeem(node: CoreNode, token: JoinToken, **changes: Any) -> dict[str, Any]:
     data = {
-        "secret": token.secret.hex(), "node_id": "node-4", "certificate_request": csr(),
-        "cluster_address": "n4.example.org:8201", "api_address": "10.0.0.4:8200",
-    }  # fmt: skip
+        "secret": token.secret.hex(),
+        "node_id": "node-4",
+        "certificate_request": csr(),
+        "cluster_address": "n4.example.org:8201",
+        "api_address": "10.0.0.4:8200",
+    }
     request = Request(operation=Operation.UPDATE, path="sys/join", data=data | changes)
     return (await node.core.serve_unauthenticated(request)).data or {}
 
@@ -191,9 +194,10 @@ async def test_the_ca_must_be_a_ca_the_nodes_trust_and_its_key_is_never_answered
     other = create_ca(tmp_path / "other", "other", now=NOW)
     with pytest.raises(FailedPrecondition, match="not among those that the nodes trust"):
         await node.ask(
-            "update", "sys/cluster-ca",
+            "update",
+            "sys/cluster-ca",
             {"certificate": other.cert_file.read_text(), "private_key": other.key_file.read_text()},
-        )  # fmt: skip
+        )
     with pytest.raises(FailedPrecondition, match="not the key"):
         await node.ask("update", "sys/cluster-ca", joins.pair() | {"private_key": other.key_file.read_text()})
     shown = await node.ask("read", "sys/cluster-ca")

@@ -42,8 +42,12 @@ def test_an_event_is_one_json_line_with_node_level_time_and_logger(output: Outpu
     (line,) = output.lines()
     assert line["event"] == "role changed"
     assert (line["role"], line["term"], line["node_id"], line["level"], line["logger"]) == (
-        "leader", 3, "node-1", "info", "a.b",
-    )  # fmt: skip
+        "leader",
+        3,
+        "node-1",
+        "info",
+        "a.b",
+    )
     assert line["timestamp"].endswith("Z")
 
 

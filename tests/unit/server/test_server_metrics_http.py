@@ -74,11 +74,18 @@ async def test_metrics_show_the_nodes_state_in_prometheus_format(tls: TlsFiles) 
         assert status == 200
         assert "Content-Type: text/plain; version=1.0.0" in head
         for line in (
-            'holdfast_role{role="leader"} 1.0', 'holdfast_role{role="follower"} 0.0', "holdfast_term 1.0",
-            "holdfast_commit_index 1.0", "holdfast_applied_index 1.0", "holdfast_leader_known 1.0",
-            "holdfast_quorum_contact_age_seconds 0.0", "holdfast_sealed 0.0", "holdfast_initialized 1.0",
-            "holdfast_sessions 0.0", 'holdfast_build_info{version="9.9"} 1.0',
-        ):  # fmt: skip
+            'holdfast_role{role="leader"} 1.0',
+            'holdfast_role{role="follower"} 0.0',
+            "holdfast_term 1.0",
+            "holdfast_commit_index 1.0",
+            "holdfast_applied_index 1.0",
+            "holdfast_leader_known 1.0",
+            "holdfast_quorum_contact_age_seconds 0.0",
+            "holdfast_sealed 0.0",
+            "holdfast_initialized 1.0",
+            "holdfast_sessions 0.0",
+            'holdfast_build_info{version="9.9"} 1.0',
+        ):
             assert line in body.splitlines()
         assert "process_resident_memory_bytes" in body
 

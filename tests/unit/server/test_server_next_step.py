@@ -8,10 +8,22 @@ from holdfast.cluster.seal.state import SealStatus
 from holdfast.server.sys.seal import OPERATOR_SEALED, next_step
 
 WELL = SealStatus(
-    type="shamir", initialized=True, sealed=False, threshold=3, shares=5, progress=0, nonce="", cluster_name="c",
-    cluster_id="i", node_id="node-1", last_seal_reason="", last_seal_time_s=None, role=Role.FOLLOWER,
-    leader_id="node-2", quorum_contact_age_s=0.05,
-)  # fmt: skip
+    type="shamir",
+    initialized=True,
+    sealed=False,
+    threshold=3,
+    shares=5,
+    progress=0,
+    nonce="",
+    cluster_name="c",
+    cluster_id="i",
+    node_id="node-1",
+    last_seal_reason="",
+    last_seal_time_s=None,
+    role=Role.FOLLOWER,
+    leader_id="node-2",
+    quorum_contact_age_s=0.05,
+)
 
 
 def told(*, part: str = "follower", on_quorum_return: str = "manual", unhealthy: object = (), **facts: object) -> str:

@@ -55,9 +55,12 @@ async def test_the_catalog_lists_what_the_node_has_and_a_loaded_engine_serves() 
     assert listed["audit"] == ["file"]
     assert len(listed["detailed"]) == len(ENGINES) + 2
     assert await node.ask("read", "sys/plugins/catalog/secret/notes") == {
-        "type": "secret", "name": "notes", "builtin": False, "origin": "support.other_engines:notes",
+        "type": "secret",
+        "name": "notes",
+        "builtin": False,
+        "origin": "support.other_engines:notes",
         "version": "1.2.3",
-    }  # fmt: skip
+    }
     assert (await node.ask("list", "sys/plugins/catalog/audit"))["keys"] == ["file"]
     for unknown in ("database", "secret/nothing"):
         with pytest.raises(NotFound):

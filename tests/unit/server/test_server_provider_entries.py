@@ -16,9 +16,12 @@ TLS = {"cert_file": "a.crt", "key_file": "a.key", "ca_file": "ca.crt"}
 
 def write(file: Path, providers: dict[str, Any], stamp: int) -> None:
     document = {
-        "node_id": "node-1", "data_dir": "data", "api": {"bind": "127.0.0.1:1", "tls": dict(TLS)},
-        "cluster": {"bind": "127.0.0.1:2", "tls": dict(TLS)}, "seal": {"providers": providers},
-    }  # fmt: skip
+        "node_id": "node-1",
+        "data_dir": "data",
+        "api": {"bind": "127.0.0.1:1", "tls": dict(TLS)},
+        "cluster": {"bind": "127.0.0.1:2", "tls": dict(TLS)},
+        "seal": {"providers": providers},
+    }
     file.write_text(yaml.safe_dump(document))
     os.utime(file, ns=(stamp, stamp))
 

@@ -58,9 +58,15 @@ def apply(
             raise FailedPrecondition("no")
 
     return data_folders.apply(
-        data_dirs, reports, cluster_address="", api_address="moved.example.org:8200", confirm=confirm,
-        random_bytes=lambda count: b"r" * count, probe=lambda address: address == answering, **options,
-    )  # fmt: skip
+        data_dirs,
+        reports,
+        cluster_address="",
+        api_address="moved.example.org:8200",
+        confirm=confirm,
+        random_bytes=lambda count: b"r" * count,
+        probe=lambda address: address == answering,
+        **options,
+    )
 
 
 def test_a_report_says_what_its_folder_says_and_does_for_it(tmp_path: Path) -> None:
@@ -88,9 +94,12 @@ def test_a_report_that_is_not_as_it_was_written_is_refused(damage: str, tmp_path
     edited = json.loads(whole)
     edited["survivor"]["last"]["index"] = 999
     texts = {
-        "cut": whole[:-9], "edited": json.dumps(edited).encode(), "empty": b"", "other": b'{"format": "x"}',
+        "cut": whole[:-9],
+        "edited": json.dumps(edited).encode(),
+        "empty": b"",
+        "other": b'{"format": "x"}',
         "reordered": whole.replace(b"report, format 1", b"report, format 2"),
-    }  # fmt: skip
+    }
     report.write_bytes(texts[damage])
     with pytest.raises(InvalidArgument, match=r"report\.json"):
         data_folders.read_report(report)

@@ -23,9 +23,13 @@ MEMBERS = bytes.fromhex(
     "7806"
 )
 ASKED = Request(
-    operation=Operation.READ, path="sys/storage/raft/configuration", token="hvs.t", id="c1",
-    remote_address="10.0.0.1:5", timeout_s=5.0,
-)  # fmt: skip
+    operation=Operation.READ,
+    path="sys/storage/raft/configuration",
+    token="hvs.t",
+    id="c1",
+    remote_address="10.0.0.1:5",
+    timeout_s=5.0,
+)
 
 
 class Released(Port):

@@ -95,9 +95,14 @@ async def test_what_cannot_be_is_refused_by_name() -> None:
     async with two_with_vaults() as (leader, _follower, vaults):
         service = service_of(leader, vaults)
         for message in (
-            adding(""), adding("x" * 65), adding("a/b"), adding("shamir"), adding(type="gcp"), adding(priority=0),
+            adding(""),
+            adding("x" * 65),
+            adding("a/b"),
+            adding("shamir"),
+            adding(type="gcp"),
+            adding(priority=0),
             adding(parameters={str(n): "x" for n in range(17)}),
-        ):  # fmt: skip
+        ):
             assert await refused(leader.call(service.AddSealProvider, message)) == "INVALID_ARGUMENT"
         remove, test = pb.RemoveSealProviderRequest, pb.TestSealProviderRequest
         assert await refused(leader.call(service.RemoveSealProvider, remove(name="shamir"))) == "INVALID_ARGUMENT"

@@ -35,9 +35,13 @@ async def test_a_secret_goes_through_its_whole_life() -> None:
         await call(kv.Delete, kv_pb2.DeleteRequest(path="myapp/db", versions=[1]))
         await call(kv.Destroy, kv_pb2.DestroyRequest(path="myapp/db", versions=[1]))
         metadata = kv_pb2.WriteMetadataRequest(
-            path="myapp/db", max_versions=4, cas_required=True, delete_version_after=Duration(seconds=3661),
-            custom_metadata={"owner": "me"}, set_custom_metadata=True,
-        )  # fmt: skip
+            path="myapp/db",
+            max_versions=4,
+            cas_required=True,
+            delete_version_after=Duration(seconds=3661),
+            custom_metadata={"owner": "me"},
+            set_custom_metadata=True,
+        )
         await call(kv.WriteMetadata, metadata)
         read = await call(kv.ReadMetadata, kv_pb2.ReadMetadataRequest(path="myapp/db"))
         assert (read.current_version, read.max_versions, read.cas_required) == (2, 4, True)

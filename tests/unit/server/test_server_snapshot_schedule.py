@@ -41,10 +41,16 @@ async def test_a_snapshot_is_put_off_while_there_is_no_room_and_an_unforeseen_er
 
     seal: Any = SimpleNamespace(sealed=False, status=lambda: SimpleNamespace(cluster_id="8a7f0011-1"))
     schedule = SnapshotSchedule(
-        SnapshotSettings(target=str(tmp_path / "kept")), FolderTarget(tmp_path / "kept"), folder=tmp_path / "work",
-        maker=maker, consensus=LocalConsensus(), seal=seal, metrics=metrics, check_disk_space=check_room,
+        SnapshotSettings(target=str(tmp_path / "kept")),
+        FolderTarget(tmp_path / "kept"),
+        folder=tmp_path / "work",
+        maker=maker,
+        consensus=LocalConsensus(),
+        seal=seal,
+        metrics=metrics,
+        check_disk_space=check_room,
         runtime=Runtime(wall_clock=lambda: now_s, monotonic=lambda: now_s),
-    )  # fmt: skip
+    )
     await schedule.step()
     now_s += SETTLE_S
     for attempt in range(1, 6):

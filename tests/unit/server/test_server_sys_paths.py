@@ -44,9 +44,12 @@ PATHS = {
 
 async def ask(node: FrontEndNode, operation: str, path: str, data: Any = None, *, token: str | None = None) -> Any:
     request = Request(
-        operation=Operation(operation), path=f"sys/{path}", data=data or {},
-        token=node.token if token is None else token, remote_address="10.0.0.1:5",
-    )  # fmt: skip
+        operation=Operation(operation),
+        path=f"sys/{path}",
+        data=data or {},
+        token=node.token if token is None else token,
+        remote_address="10.0.0.1:5",
+    )
     return (await node.core.handle(request)).data
 
 

@@ -18,5 +18,7 @@ async def test_each_version_is_noted_when_it_leads_for_the_first_time() -> None:
     found = await node.ask("list", "sys/version-history")
     assert found["keys"] == ["0.2.0", "0.10.0"]
     assert found["key_info"]["0.10.0"] == {
-        "previous_version": "0.2.0", "timestamp_installed": "2027-01-15T09:00:00.000000000Z", "build_date": "",
-    }  # fmt: skip
+        "previous_version": "0.2.0",
+        "timestamp_installed": "2027-01-15T09:00:00.000000000Z",
+        "build_date": "",
+    }

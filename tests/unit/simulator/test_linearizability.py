@@ -66,8 +66,13 @@ def dumbly(history: Sequence[Operation]) -> bool:
 values = st.sampled_from([None, "a", "b"])
 operations = st.builds(
     lambda kind, called_s, takes_s, *rest: Operation(kind, called_s, called_s + takes_s, *rest),
-    st.sampled_from(Kind), st.integers(0, 8), st.sampled_from([1, 2, 5, math.inf]), values, values, st.integers(0, 3),
-)  # fmt: skip
+    st.sampled_from(Kind),
+    st.integers(0, 8),
+    st.sampled_from([1, 2, 5, math.inf]),
+    values,
+    values,
+    st.integers(0, 3),
+)
 
 
 @settings(max_examples=examples(400), deadline=None)

@@ -166,10 +166,15 @@ def test_a_damaged_copy_does_not_open(damage: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "files",
     [
-        [("../etc", 1)], [("/etc", 1)], [("a/b", 1)], [("", 1)], [(".hidden", 1)], [("b", 1), ("a", 1)],
+        [("../etc", 1)],
+        [("/etc", 1)],
+        [("a/b", 1)],
+        [("", 1)],
+        [(".hidden", 1)],
+        [("b", 1), ("a", 1)],
         [("a", 1), ("a", 1)],
     ],
-)  # fmt: skip
+)
 def test_names_that_are_no_plain_names_are_refused(files: list[tuple[str, int]]) -> None:
     with pytest.raises(ValueError, match="plain names"):
         checked_files(files)

@@ -43,15 +43,23 @@ class Rig:
             asyncio.get_running_loop().time, self.wall, random_bytes=stream("keeper"), on_fatal=self.fatal.append
         )
         self.wraps = ProviderWraps(
-            self.seal, self.consensus, node_id="node-1", credentials=entries("a", "b").get,
-            runtime=self.runtime, calls=self.vaults,
-        )  # fmt: skip
+            self.seal,
+            self.consensus,
+            node_id="node-1",
+            credentials=entries("a", "b").get,
+            runtime=self.runtime,
+            calls=self.vaults,
+        )
         await self.wraps.add(spec("a", 1), timeout_s=5)
         await self.wraps.add(spec("b", 2), timeout_s=5)
         self.keeper = ProviderManager(
-            self.wraps, self.seal, self.consensus, interval_s=interval_s, runtime=self.runtime,
+            self.wraps,
+            self.seal,
+            self.consensus,
+            interval_s=interval_s,
+            runtime=self.runtime,
             on_unsealed=lambda name, kind: self.unsealed.append((name, kind)),
-        )  # fmt: skip
+        )
         self.keeper.start()
 
     async def until(self, name: str, health: Health) -> None:

@@ -20,9 +20,14 @@ from holdfast.cluster.seal.providers.worker import call_provider
 
 def order_of(identity: Path, **changes: object) -> ProviderRequest:
     order = ProviderRequest(
-        name="one", type="age", parameters={}, credentials=AgeCredentials(identity_file=str(identity)),
-        operation="wrap", data=KEY, binding=binding_of("age"),
-    )  # fmt: skip
+        name="one",
+        type="age",
+        parameters={},
+        credentials=AgeCredentials(identity_file=str(identity)),
+        operation="wrap",
+        data=KEY,
+        binding=binding_of("age"),
+    )
     return msgspec.structs.replace(order, **changes)
 
 

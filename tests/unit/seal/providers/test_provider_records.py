@@ -22,9 +22,14 @@ WRAP = envelope.seal(KEY, WRAPPING_KEY, b"sealed by the provider", BINDING, stre
 
 def record(name: str = "kms", priority: int = 1) -> ProviderRecord:
     return ProviderRecord(
-        name=name, type="awskms", priority=priority, parameters={"key_id": "k"}, wrap=WRAP,
-        enrolled_ms=1, enrolled_by="node-1",
-    )  # fmt: skip
+        name=name,
+        type="awskms",
+        priority=priority,
+        parameters={"key_id": "k"},
+        wrap=WRAP,
+        enrolled_ms=1,
+        enrolled_by="node-1",
+    )
 
 
 def test_a_wrap_opens_with_its_wrapping_key_and_holds_neither_key_in_the_clear() -> None:

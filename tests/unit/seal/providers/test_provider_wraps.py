@@ -52,9 +52,13 @@ class Rig:
 
     def more_wraps(self, seal: SealManager) -> ProviderWraps:
         return ProviderWraps(
-            seal, self.consensus, node_id="node-1", credentials=lambda name: self.entries.get(name),
-            runtime=Runtime(wall_clock=Clock(), random_bytes=stream("wraps")), calls=self.vaults,
-        )  # fmt: skip
+            seal,
+            self.consensus,
+            node_id="node-1",
+            credentials=lambda name: self.entries.get(name),
+            runtime=Runtime(wall_clock=Clock(), random_bytes=stream("wraps")),
+            calls=self.vaults,
+        )
 
     @property
     def root_key(self) -> bytes:
@@ -127,9 +131,15 @@ async def test_what_cannot_be_added_is_refused_before_anybody_is_asked() -> None
             return rig.wraps.add(Spec(**given), timeout_s=T_S)  # type: ignore[arg-type]
 
         for changes in (
-            {"name": "shamir"}, {"name": "A"}, {"name": ""}, {"name": "x" * 33}, {"type": "gcp"}, {"priority": 0},
-            {"priority": 1001}, {"parameters": {"more": "x"}},
-        ):  # fmt: skip
+            {"name": "shamir"},
+            {"name": "A"},
+            {"name": ""},
+            {"name": "x" * 33},
+            {"type": "gcp"},
+            {"priority": 0},
+            {"priority": 1001},
+            {"parameters": {"more": "x"}},
+        ):
             assert (await rig.refused(bad(**changes), InvalidArgument)).field
         assert (await rig.refused(rig.add("c"), FailedPrecondition)).details == {"health": "not_configured"}
         await rig.add("a")
