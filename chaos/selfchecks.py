@@ -48,7 +48,7 @@ LEASE_BOUND_S = 25.0
 """The seconds by which a lease may outlive its TTL on a new, healthy cluster: a new leader expires none for 15 s."""
 
 LEASE_LATE_S = 10.0
-"""The same bound without those 15 s, which the checker excludes."""
+"""The bound on late lease revocation, without the 15 s that the checker excludes."""
 
 GRACE_S = 3.0
 """A short quorum loss grace period, in seconds, that still exceeds an election on a busy machine."""

@@ -78,8 +78,8 @@ _ROLE: Mapping[str, Field] = {
     "bound_projects": Texts(
         "Project IDs. The service account or instance must belong to one of the projects.", default=None
     ),
-    "bound_zones": Texts("Zones. The instance must run in one of them.", default=None),
-    "bound_regions": Texts("Regions. The instance must run in one of them.", default=None),
+    "bound_zones": Texts("GCE zones in which the instance is allowed to run.", default=None),
+    "bound_regions": Texts("GCE regions in which the instance is allowed to run.", default=None),
     "max_jwt_exp": Duration(
         "Maximum remaining validity of a JWT that a service account signed itself, at most one hour.", maximum=3600
     ),

@@ -161,9 +161,9 @@ def test_operators_do_all_of_it_with_the_command(running: Running, holdfast: Hol
     assert json.loads(command("rotate-config", "-interval=90d", "-format=json"))["interval_seconds"] == 90 * 86400
 
     # rekey
-    assert "under way" in command("rekey", "-init", "-key-shares=3", "-key-threshold=2")
+    assert "in progress" in command("rekey", "-init", "-key-shares=3", "-key-threshold=2")
     command("rekey", "-init", code=2)
-    assert "under way" in command("rekey", "-status")
+    assert "in progress" in command("rekey", "-status")
     command("rekey", "-cancel")
     command("rekey", "-init", "-key-shares=3", "-key-threshold=2")
     for share in shares[: threshold - 1]:

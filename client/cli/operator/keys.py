@@ -204,7 +204,10 @@ def _rekey_show(app: App, status: RekeyStatus | None) -> None:
 
 
 def _rekey_text(status: RekeyStatus) -> str:
-    rows: list[tuple[str, Any]] = [("Set in force", status.set_id), ("Rekey", "under way" if status.nonce else "none")]
+    rows: list[tuple[str, Any]] = [
+        ("Active key set", status.set_id),
+        ("Rekey", "in progress" if status.nonce else "none"),
+    ]
     if status.nonce:
         rows += [("Nonce", status.nonce), ("New keys", f"{status.shares}, {status.threshold} unseal")]
         if status.verification_nonce:
