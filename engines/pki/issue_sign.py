@@ -10,7 +10,7 @@ import msgspec
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.folder import Folder
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys
+from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki.issuance import FORMAT, VALIDITY_FIELDS, sign_and_store
 from holdfast.engines.pki.role import (
@@ -25,7 +25,12 @@ from holdfast.engines.pki.role import (
 from holdfast.engines.pki.x509_builder import CertificateTemplate, copy_extensions, csr_key_usage
 from holdfast.proto.errors import InvalidArgument
 
-ISSUE: Mapping[str, Field] = {**names.NAME_FIELDS, **VALIDITY_FIELDS, **FORMAT}
+ISSUE: Mapping[str, Field] = {
+    **names.NAME_FIELDS,
+    **VALIDITY_FIELDS,
+    **FORMAT,
+    "issuer_ref": Text("The expected issuer. The path or the role selects the issuer, and any other is rejected."),
+}
 CSR = Text("The certificate signing request, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True)
 ISSUER = Text("The id or name of the signing issuer, unless the path names one.", default="default")
 SIGN: Mapping[str, Field] = {"csr": CSR, **ISSUE}
@@ -57,9 +62,26 @@ class _Roles(Folder[Role]):
 ROLES = _Roles("roles", Role, name="The name of the role.", capture="role")
 
 
+async def _load_role(ctx: HandlerContext, view: StorageView) -> Role:
+    """Return the request's role. Raise InvalidArgument if issuer_ref names another issuer than the one that signs.
+
+    The parameter cannot select the issuer, because policies restrict issuers by path.
+    """
+    role, expected = await ROLES.load(ctx, view), ctx.data["issuer_ref"]
+    if expected not in ("", "default"):
+        signer_id, _ = await records.resolve_issuer(view, ctx.fields.get("issuer") or role.issuer_ref)
+        if (await records.resolve_issuer(view, expected))[0] != signer_id:
+            raise InvalidArgument(
+                "issuer_ref differs from the issuer of the path or role: use issuer/NAME/issue/ROLE or"
+                " issuer/NAME/sign/ROLE",
+                field="issuer_ref",
+            )
+    return role
+
+
 async def issue(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a private key and issue a certificate for it."""
-    role, data = await ROLES.load(ctx, view), ctx.data
+    role, data = await _load_role(ctx, view), ctx.data
     if role.key_type == ANY_KEY:
         raise InvalidArgument(
             "the role has key_type=any, so it cannot generate a key: sign a CSR with it instead", field="key_type"
@@ -75,7 +97,7 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     """Sign a CSR, subject to the role's restrictions."""
-    role, data = await ROLES.load(ctx, view), ctx.data
+    role, data = await _load_role(ctx, view), ctx.data
     request = forms.read_csr(data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")

@@ -11,11 +11,12 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin import Boolean, FeatureLevel, Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.issuance import URLS
 from holdfast.engines.pki.records import ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
+from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 NAME = Text(
@@ -42,6 +43,11 @@ UPDATE_FIELDS: Mapping[str, Field] = {
     "leaf_not_after_behavior": Text(
         "What to do if a certificate would expire after the issuer.",
         choices=("err", "truncate", "permit"),
+        default=None,
+    ),
+    "revocation_signature_algorithm": Text(
+        "The signature algorithm of CRLs and OCSP responses, such as SHA384WithRSA, SHA256WithRSAPSS or"
+        " ECDSAWithSHA384. If empty, it is selected from the issuer's key. OCSP responses never use PSS.",
         default=None,
     ),
     "usage": Texts("The allowed usages of the issuer.", choices=USAGES, default=None),
@@ -179,6 +185,8 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     changes: dict[str, Any] = {}
     if data["leaf_not_after_behavior"]:
         changes["beyond"] = data["leaf_not_after_behavior"]
+    if data["revocation_signature_algorithm"] is not None:
+        changes["revocation_algorithm"] = await _algorithm(view, issuer, data["revocation_signature_algorithm"])
     if data["usage"] is not None:
         changes["usage"] = tuple(sorted({*data["usage"], "read-only"}))
     if data["manual_chain"] is not None:
@@ -198,6 +206,21 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, **changes))
     await _rebuild_chains(view, await records.load_index(view))
     return Response(data=await _issuer_to_response(view, issuer_id, await _load(view, issuer_id)))
+
+
+async def _algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
+    """Return the canonical name of a signature algorithm. Raise InvalidArgument unless the issuer's key supports it."""
+    if not requested:
+        return ""
+    key_type, _ = keys.type_and_bits(x509.load_der_x509_certificate(issuer.certificate).public_key())
+    supported = {name.lower(): name for name, (kind, _, _) in SIGNATURE_ALGORITHMS.items() if kind == key_type}
+    if requested.lower() not in supported:
+        raise InvalidArgument(
+            f"for this issuer's key, revocation_signature_algorithm must be one of {', '.join(supported.values())}",
+            field="revocation_signature_algorithm",
+        )
+    (await view.feature_level()).require(FeatureLevel.V0_3, "revocation_signature_algorithm")
+    return supported[requested.lower()]
 
 
 async def remove(ctx: HandlerContext, view: StorageView) -> Response:
@@ -314,6 +337,7 @@ async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer)
         "ca_chain": [f"{forms.pem(der)}\n" for der in issuer.chain],
         "manual_chain": list(issuer.manual) or None,
         "leaf_not_after_behavior": issuer.beyond,
+        "revocation_signature_algorithm": issuer.revocation_algorithm,
         "usage": ",".join(issuer.usage),
         "revoked": bool(issuer.revoked),
         **({"revocation_time": issuer.revoked} if issuer.revoked else {}),

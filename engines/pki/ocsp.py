@@ -43,7 +43,14 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     now = int(ctx.now.timestamp())
     private = await records.load_private_key(view, issuer)
     body = await ctx.compute(
-        _sign_response, request_der, issuer.certificate, private, revoked, now, now + settings.ocsp_expiry_s
+        _sign_response,
+        request_der,
+        issuer.certificate,
+        private,
+        issuer.revocation_algorithm,
+        revoked,
+        now,
+        now + settings.ocsp_expiry_s,
     )
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 
@@ -71,7 +78,9 @@ async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, requested: 
     return None
 
 
-def _sign_response(requested: bytes, issuer: bytes, private: bytes, revoked: int, now: int, ends: int) -> bytes:
+def _sign_response(
+    requested: bytes, issuer: bytes, private: bytes, algorithm: str, revoked: int, now: int, ends: int
+) -> bytes:
     request, ca_cert = ocsp.load_der_ocsp_request(requested), x509.load_der_x509_certificate(issuer)
     builder = (
         ocsp.OCSPResponseBuilder()
@@ -92,7 +101,8 @@ def _sign_response(requested: bytes, issuer: bytes, private: bytes, revoked: int
         if extension.oid == x509.OCSPNonce.oid:
             builder = builder.add_extension(extension.value, critical=False)
     key = keys.load_signing_key(private)
-    return builder.sign(key, certificates.digest(key, 0)).public_bytes(Encoding.DER)
+    digest, _ = certificates.signature_options(key, algorithm)  # the library cannot sign OCSP responses with PSS
+    return builder.sign(key, digest).public_bytes(Encoding.DER)
 
 
 def _time(unix_s: int) -> datetime:

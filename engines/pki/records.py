@@ -140,6 +140,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     beyond: what to do if a certificate would expire after the issuer: err, truncate or permit.
     urls: the issuer's own URLs, which override the mount's.
     revoked: the revocation time (Unix time), or 0.
+    revocation_algorithm: the signature algorithm of CRLs and OCSP responses, or "" for the key's default.
     """
 
     certificate: bytes
@@ -151,6 +152,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     beyond: str = "err"
     urls: Urls | None = None
     revoked: int = 0
+    revocation_algorithm: str = ""
 
 
 class Certificate(Record, frozen=True, kw_only=True):

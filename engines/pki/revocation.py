@@ -163,7 +163,7 @@ async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) ->
     period = settings.expiry_s - settings.grace_s if settings.auto_rebuild else settings.expiry_s // 4
     base = max(now - now % max(1, period), settings.since)  # a delta applies to any complete CRL since then
     this_update = max(base, summary.latest)
-    key = (delta, this_update, summary.count, settings, issuer.certificate)
+    key = (delta, this_update, summary.count, settings, issuer.revocation_algorithm, issuer.certificate)
     async with lists.making:
         if key not in lists.made:
             entries = () if settings.disabled else await _load_entries(view, issuer.authority, summary)
@@ -178,6 +178,7 @@ async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) ->
                 base << 32 if delta else -1,
                 issuer.certificate,
                 await records.load_private_key(view, issuer),
+                issuer.revocation_algorithm,
             )
             for old in [item for item in lists.made if item[0] == delta and item[-1] == issuer.certificate]:
                 del lists.made[old]
@@ -193,6 +194,7 @@ def _build_crl(
     base: int,
     issuer: bytes,
     private: bytes,
+    algorithm: str,
 ) -> bytes:
     """Build and sign a CRL. `base` is the base CRL number for a delta CRL, or -1 for a complete CRL."""
     ca_cert = x509.load_der_x509_certificate(issuer)
@@ -214,7 +216,8 @@ def _build_crl(
     if base >= 0:
         builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
     key = keys.load_signing_key(private)
-    return builder.sign(key, certificates.digest(key, 0)).public_bytes(Encoding.DER)
+    digest, rsa_padding = certificates.signature_options(key, algorithm)
+    return builder.sign(key, digest, rsa_padding=rsa_padding).public_bytes(Encoding.DER)
 
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

@@ -49,6 +49,14 @@ SUBJECT_ORDERS = {
 _DIGESTS: dict[int, type[Digest]] = {256: hashes.SHA256, 384: hashes.SHA384, 512: hashes.SHA512}
 SIGNATURE_BITS = (0, *_DIGESTS)
 
+SIGNATURE_ALGORITHMS = {
+    **{f"SHA{bits}WithRSA": ("rsa", bits, False) for bits in _DIGESTS},
+    **{f"SHA{bits}WithRSAPSS": ("rsa", bits, True) for bits in _DIGESTS},
+    **{f"ECDSAWithSHA{bits}": ("ec", bits, False) for bits in _DIGESTS},
+    **dict.fromkeys(("Ed25519", "PureEd25519"), ("ed25519", 0, False)),
+}
+"""Vault's names of signature algorithms, each with its key type, hash size and whether it uses PSS."""
+
 _USAGES = {
     "digitalsignature": "digital_signature",
     "contentcommitment": "content_commitment",
@@ -179,7 +187,11 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
         for oid, critical, value in plan.extensions:
             builder = builder.add_extension(x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), critical)
         key = key or keys.load_signing_key(authority.private)
-        certificate = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, authority))
+        certificate = builder.sign(
+            key,
+            digest(key, authority.signature_bits),
+            rsa_padding=_padding(key, authority.signature_bits, pss=authority.pss),
+        )
     except (ValueError, TypeError, OverflowError) as error:
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
     return certificate.public_bytes(Encoding.DER)
@@ -199,7 +211,11 @@ def build_csr(
         if constraints:
             builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         key = key or keys.load_signing_key(authority.private)
-        csr = builder.sign(key, digest(key, authority.signature_bits), rsa_padding=_padding(key, authority))
+        csr = builder.sign(
+            key,
+            digest(key, authority.signature_bits),
+            rsa_padding=_padding(key, authority.signature_bits, pss=authority.pss),
+        )
     except (ValueError, TypeError) as error:
         raise InvalidArgument(f"the CSR cannot be encoded: {_reason(error)}") from None
     return csr.public_bytes(Encoding.DER)
@@ -212,11 +228,17 @@ def digest(key: object, bits: int) -> Digest | None:
     return _DIGESTS[bits or 256]() if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
 
 
-def _padding(key: object, authority: SigningCa) -> padding.PSS | None:
-    if not (authority.pss and isinstance(key, rsa.RSAPrivateKey)):
+def signature_options(key: object, algorithm: str) -> tuple[Digest | None, padding.PSS | None]:
+    """Return the hash and the RSA padding for a name in SIGNATURE_ALGORITHMS, or the key's defaults for ""."""
+    _, bits, pss = SIGNATURE_ALGORITHMS[algorithm] if algorithm else ("", 0, False)
+    return digest(key, bits), _padding(key, bits, pss=pss)
+
+
+def _padding(key: object, bits: int, *, pss: bool) -> padding.PSS | None:
+    if not (pss and isinstance(key, rsa.RSAPrivateKey)):
         return None
     # Go's verifier requires the same hash for the message and for MGF1.
-    return padding.PSS(padding.MGF1(_DIGESTS[authority.signature_bits or 256]()), padding.PSS.DIGEST_LENGTH)
+    return padding.PSS(padding.MGF1(_DIGESTS[bits or 256]()), padding.PSS.DIGEST_LENGTH)
 
 
 def name_of(subject: Subject) -> x509.Name:

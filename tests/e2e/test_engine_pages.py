@@ -69,7 +69,7 @@ def shell(cluster: Running, tmp_path: Path) -> Shell:
     return Shell(tmp_path, f"https://{address}", environment)
 
 
-@pytest.mark.requires("certbot", "root")  # http-01 uses port 80
+@pytest.mark.requires("certbot", "curl", "root")  # http-01 uses port 80
 def test_the_pki_page_and_then_renewal_and_revocation_with_certbot(shell: Shell) -> None:
     address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
     with DnsServer() as dns:
@@ -90,6 +90,8 @@ def test_the_pki_page_and_then_renewal_and_revocation_with_certbot(shell: Shell)
             for number in (1, 2)
         )
         shell.run(f"{certbot} certbot revoke --cert-name www.example.com {server}")
+    nonce = f"curl -s --cacert ca.crt -o /dev/null -w '%{{http_code}} ' {shell.url}/v1/pki/acme/new-nonce"
+    assert shell.run(f"{nonce}; {nonce} --head").split() == ["204", "200"], "RFC 8555, 7.2"
     renewed.verify_directly_issued_by(x509.load_pem_x509_certificate((shell.home / "intermediate.crt").read_bytes()))
     revoked = shell.run("holdfast list pki/certs/revoked").replace(":", "")
     assert [f"{certificate.serial_number:x}" in revoked for certificate in (first, renewed)] == [False, True]

@@ -8,12 +8,12 @@ import msgspec
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, padding
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from support.core_node import CoreNode
-from support.pki_node import WEB, issued, parsed, pki
+from support.pki_node import WEB, crl, issued, parsed, pki
 
 from holdfast.engines.pki import engine
 from holdfast.engines.pki.name_constraints import extension_of
@@ -124,6 +124,36 @@ async def test_pss_uses_one_hash() -> None:
         assert isinstance(leaf.signature_hash_algorithm, hashes.SHA384)
         assert isinstance(leaf.signature_algorithm_parameters, padding.PSS)
         assert isinstance(leaf.signature_algorithm_parameters.mgf._algorithm, hashes.SHA384)
+
+
+async def test_an_issuer_selects_the_signature_algorithm_of_its_crls_and_ocsp_responses() -> None:
+    node = await pki(key_type="rsa")
+    root = parsed(await node.ask("read", "pki/cert/ca"))
+    assert isinstance((await crl(node)).signature_hash_algorithm, hashes.SHA256)
+    with pytest.raises(InvalidArgument, match="must be one of SHA256WithRSA"):
+        await node.ask("patch", "pki/issuer/default", {"revocation_signature_algorithm": "ECDSAWithSHA384"})
+    issuer = await node.ask("patch", "pki/issuer/default", {"revocation_signature_algorithm": "sha384withrsapss"})
+    assert issuer["revocation_signature_algorithm"] == "SHA384WithRSAPSS"
+    revocations, key = await crl(node), root.public_key()
+    assert isinstance(key, rsa.RSAPublicKey)
+    pss = padding.PSS(padding.MGF1(hashes.SHA384()), padding.PSS.DIGEST_LENGTH)
+    key.verify(revocations.signature, revocations.tbs_certlist_bytes, pss, hashes.SHA384())
+    request = ocsp.OCSPRequestBuilder().add_certificate(root, root, hashes.SHA256()).build().public_bytes(Encoding.DER)
+    response = await node.core.handle(
+        node.request("update", "pki/ocsp", {"request": base64.b64encode(request).decode()})
+    )
+    assert response.raw is not None
+    assert isinstance(ocsp.load_der_ocsp_response(response.raw.body).signature_hash_algorithm, hashes.SHA384)
+
+
+async def test_issuer_ref_in_the_body_cannot_select_another_issuer() -> None:
+    node = await pki(issuer_name="first")
+    await node.ask(
+        "update", "pki/root/rotate/internal", {"common_name": "2", "key_type": "ec", "issuer_name": "second"}
+    )
+    await issued(node, issuer_ref="first", ttl="1h")
+    with pytest.raises(InvalidArgument, match="issuer_ref differs"):
+        await issued(node, issuer_ref="second", ttl="1h")
 
 
 async def test_a_url_template_needs_only_the_variable_that_it_uses() -> None:

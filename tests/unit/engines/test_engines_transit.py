@@ -201,3 +201,12 @@ async def test_many_signatures_wait_for_one_another_and_none_is_refused() -> Non
     await node.ask("update", "transit/keys/a", {"type": "ml-dsa-44"})
     asked = [node.ask("update", "transit/sign/a", {"input": TEXT}) for _ in range(3 * WAITING_MAX)]
     assert len({answer["signature"] for answer in await asyncio.gather(*asked)}) == 3 * WAITING_MAX
+
+
+async def test_salt_length_may_be_a_number() -> None:
+    node = await transit()
+    await node.ask("update", "transit/keys/k", {"type": "rsa-2048"})
+    signature = (await node.ask("update", "transit/sign/k", {"input": TEXT, "salt_length": 32}))["signature"]
+    for salt_length, valid in ((32, True), ("32", True), (-1, True), (20, False)):
+        data = {"input": TEXT, "signature": signature, "salt_length": salt_length}
+        assert (await node.ask("update", "transit/verify/k", data))["valid"] is valid
