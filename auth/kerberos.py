@@ -268,8 +268,8 @@ def _config_response(config: Config) -> dict[str, Any]:
     return {**{name: getattr(config, name) for name in names}, **config.params.to_response()}
 
 
-async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:  # noqa: ARG001
-    return Groups(directory=directory_from_request(ctx.data, None if before is None else before.directory))
+async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:
+    return Groups(directory=await directory_from_request(view, ctx.data, None if before is None else before.directory))
 
 
 _SETTINGS = Settings(

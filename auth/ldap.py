@@ -11,12 +11,18 @@ The entity alias and the lockout use the entry's canonical name, whichever of it
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.ldap_config import DIRECTORY, directory_from_request, directory_response, retained_parameters
+from holdfast.auth.common.ldap_config import (
+    DIRECTORY,
+    diagnose_directory,
+    directory_from_request,
+    directory_response,
+    retained_parameters,
+)
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
 from holdfast.auth.common.ldap_search import Directory, Person, authenticate_user, canonical_name
 from holdfast.auth.common.policy_mappings import (
@@ -42,6 +48,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 
@@ -104,6 +111,12 @@ class LdapMethod:
         groups = await current_groups(ctx, view, name, None if config is None else config.directory, metadata)
         return None if config is None or groups is None else await _login_of(view, config, name, groups, metadata)
 
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report problems of the stored configuration."""
+        if (config := await _SETTINGS.find(view)) is not None:
+            for finding in diagnose_directory("config", config.directory):
+                yield finding
+
 
 async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
     """Resolve the canonical name for the lockout. A login that is rejected anyway does not reach the LDAP server."""
@@ -154,8 +167,8 @@ def _config_response(config: Config) -> dict[str, Any]:
     return {**directory_response(config.directory), **config.params.to_response()}
 
 
-async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    directory = directory_from_request(ctx.data, None if before is None else before.directory)
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+    directory = await directory_from_request(view, ctx.data, None if before is None else before.directory)
     return Config(directory=directory, params=(TokenParams() if before is None else before.params).changed(ctx.data))
 
 

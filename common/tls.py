@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import importlib
 import ssl
 from pathlib import Path
@@ -20,6 +21,19 @@ def client_context(*, cafile: str | Path | None = None, cadata: str | None = Non
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)  # noqa: TID251
     context.verify_flags = VERIFY_FLAGS
     return context
+
+
+def load_client_certificate(context: ssl.SSLContext, certificate: str, key: str) -> None:
+    """Add a PEM client certificate and its unencrypted key to a context, without writing the key to disk.
+
+    Raises OSError (including ssl.SSLError)."""
+    descriptor = ctypes.CDLL(None, use_errno=True).memfd_create(b"key", 1)  # MFD_CLOEXEC; some Pythons lack os's
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), "cannot create an in-memory file")
+    with open(descriptor, "w") as file:
+        file.write(f"{key}\n{certificate}")
+        file.flush()
+        context.load_cert_chain(f"/proc/self/fd/{descriptor}", password="")  # without a password, OpenSSL would prompt
 
 
 def requests_session() -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.auth.common.http_client import trust_of
@@ -12,9 +12,34 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     Integer,
+    StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding, revalidate
+from holdfast.core.plugin.helpers.ldap import CONNECTION_FIELDS, check_feature_level, connection_settings
 from holdfast.proto.errors import InvalidArgument
+
+_SINCE_0_3: Mapping[str, Field] = {
+    **CONNECTION_FIELDS,
+    "use_token_groups": Boolean(
+        "Read the user's security groups, including nested ones, from Active Directory's tokenGroups attribute."
+        " groupdn, groupfilter and groupattr are then not used.",
+        default=False,
+    ),
+    "anonymous_group_search": Boolean("Bind anonymously to search for groups.", default=False),
+    "use_pre111_group_cn_behavior": Boolean(
+        "Name a group by the CN of its DN only if the DN spells the attribute CN in upper case.", default=False
+    ),
+    "enable_samaccountname_login": Boolean(
+        "With upndomain and binddn, also find users by sAMAccountName.", default=False
+    ),
+    "username_as_alias": Boolean(
+        "Use the username as the entity alias. Rejected if userfilter, or upndomain with userattr, lets the username"
+        " differ from the value of userattr.",
+        default=False,
+    ),
+}
+"""The parameters that need feature level 0.3."""
 
 _DIRECTORY: Mapping[str, Field] = {
     "url": Text(
@@ -44,7 +69,7 @@ _DIRECTORY: Mapping[str, Field] = {
         "Go template of the group search filter. It can use {{.UserDN}} and {{.Username}}.", bytes_max=4096
     ),
     "groupattr": Text(
-        "Attribute that holds a group's name.",
+        "Attribute that holds a group's name, or its DN as memberOf does. A DN's first CN is the name.",
         default="cn",
         pattern="[A-Za-z][A-Za-z0-9-]*",
         rule="an LDAP attribute name",
@@ -53,6 +78,7 @@ _DIRECTORY: Mapping[str, Field] = {
     "max_page_size": Integer(
         "Accepted for compatibility with Vault and ignored: group searches are not paged.", minimum=-1, default=0
     ),
+    **_SINCE_0_3,
 }
 _REFUSED_SETTINGS = {
     "case_sensitive_names": "user and group names are always case-insensitive",
@@ -66,7 +92,7 @@ DIRECTORY: Mapping[str, Field] = {
 
 def retained_parameters(directory: Directory) -> dict[str, Any]:
     """Return the current values of the parameters that an update may omit."""
-    return {name: getattr(directory, name) for name in _DIRECTORY if name != "bindpass"}
+    return {name: getattr(directory, name) for name in _DIRECTORY if name not in ("bindpass", "client_tls_key")}
 
 
 def directory_response(directory: Directory) -> dict[str, Any]:
@@ -74,17 +100,29 @@ def directory_response(directory: Directory) -> dict[str, Any]:
     return {**retained_parameters(directory), "userattr": directory.userattr.lower(), "deny_null_bind": True}
 
 
-def directory_from_request(data: Mapping[str, Any], known: Directory | None) -> Directory:
-    """The directory that a request describes. known: the one before. Raises InvalidArgument."""
+async def directory_from_request(view: StorageView, data: Mapping[str, Any], known: Directory | None) -> Directory:
+    """Build the configuration that a request describes. known: the stored configuration. Raises InvalidArgument."""
     for name, reason in _REFUSED_SETTINGS.items():
         if data[name]:
             raise InvalidArgument(f"{name} cannot be true: {reason}", field=name)
-    fields: dict[str, Any] = {name: data[name] for name in _DIRECTORY}
+    fields: dict[str, Any] = {name: data[name] for name in _DIRECTORY} | await connection_settings(view, data, known)
     if data["binddn"] and not data["bindpass"]:
         if known is None or (known.binddn, known.url) != (data["binddn"], data["url"]):
             raise InvalidArgument("bindpass is missing: send it whenever url or binddn changes", field="bindpass")
-        fields["bindpass"] = known.bindpass  # who changes something else need not know it
+        fields["bindpass"] = known.bindpass
     trust_of(data["certificate"], "certificate")
     directory = Directory(**fields)
     directory.check()
+    await check_feature_level(view, directory, _SINCE_0_3)
     return directory
+
+
+def diagnose_directory(path: str, directory: Directory) -> Iterator[Finding]:
+    """Yield the problems of a stored configuration."""
+    yield from revalidate(path, Directory.check, directory)
+    if not directory.searches:
+        yield Finding(
+            path,
+            "without binddn or discoverdn, a token is renewed even if its account has been disabled or deleted",
+            "set binddn and bindpass, or limit tokens with token_max_ttl and do not set token_period",
+        )

@@ -42,7 +42,10 @@ async def record_groups(view: StorageView, name: str, found: Person) -> tuple[st
     """Store a user's groups for renewals and return them, both in lower case (for `groups/`) and in the directory's
     spelling (for identity group aliases).
     """
-    groups = tuple(sorted({spelling for group in found.groups for spelling in (group.lower(), group)}))
+    spellings = {spelling for group in found.groups for spelling in (group.lower(), group)}
+    groups = tuple(
+        sorted(spellings, key=lambda group: ("=" in group, group))
+    )  # DNs last: aliases are limited in number
     if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
         view.put(f"seen/{name}", msgspec.msgpack.encode(seen))
     return groups

@@ -9,15 +9,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from holdfast.auth.common import ldap_account
+from holdfast.auth.common import ldap_account, ldap_groups
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
 from holdfast.proto.errors import InvalidArgument, Unavailable
-
-GROUPS_MAX = 1000
 
 NAMES_MAX = 64
 """How many of an entry's user names are considered: each takes two searches."""
@@ -57,6 +55,11 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     groupfilter: str = ""
     groupattr: str = "cn"
     max_page_size: int = 0
+    use_token_groups: bool = False
+    anonymous_group_search: bool = False
+    use_pre111_group_cn_behavior: bool = False
+    enable_samaccountname_login: bool = False
+    username_as_alias: bool = False
 
     def __repr__(self) -> str:
         return "<Directory>"
@@ -77,6 +80,15 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
         super().check()
         if not self.userdn and not self.upndomain:
             raise InvalidArgument("userdn is missing: set it to the base DN of the users", field="userdn")
+        if self.use_token_groups and not self.userdn:
+            raise InvalidArgument("userdn is missing: use_token_groups reads the user's entry", field="userdn")
+        alias_differs = self.userfilter not in ("", USERS) or (self.upndomain and self.userattr.lower() != "cn")
+        if self.username_as_alias and alias_differs:
+            raise InvalidArgument(
+                "username_as_alias cannot be combined with userfilter, or with upndomain and userattr, because a user"
+                " with several names would become several entities: set userattr to the attribute for the alias",
+                field="username_as_alias",
+            )
         _render("userfilter", self.userfilter, {"UserAttr": self.userattr, "Username": "user"})
         _render("groupfilter", self.groupfilter, {"UserDN": "cn=user", "Username": "user"})
 
@@ -177,7 +189,7 @@ def _query_server(
             dn = f"{directory.userattr}={_in_dn(ldap3, name)},{directory.userdn}"
         try:
             if password is not None:
-                connection.rebind(user=dn, password=password, authentication=ldap3.SIMPLE)
+                _bind(ldap3, connection, dn, password)
         except tuple(getattr(ldap3.core.exceptions, f"LDAP{name}Result") for name in _NO):
             return None
         if directory.binddn:  # the user may lack permission to search for groups
@@ -201,18 +213,25 @@ class _Refused(Exception):
     """The LDAP server rejected the search account."""
 
 
+def _bind(ldap3: Any, connection: Any, dn: str, password: str) -> None:
+    """Bind, anonymously if `dn` is empty. The password is passed as bytes, because ldap3 would normalize a string."""
+    connection.user, connection.password = dn or None, password.encode() or None
+    connection.rebind(authentication=ldap3.SIMPLE if dn else ldap3.ANONYMOUS)
+
+
 def _search_as(ldap3: Any, connection: Any, directory: Directory) -> None:
     """Bind as the search account, or anonymously if there is none."""
-    who = ldap3.SIMPLE if directory.binddn else ldap3.ANONYMOUS
     try:
-        connection.rebind(user=directory.binddn or None, password=directory.bindpass or None, authentication=who)
+        _bind(ldap3, connection, directory.binddn, directory.bindpass)
     except ldap3.core.exceptions.LDAPInvalidCredentialsResult:
         raise _Refused from None
 
 
-def _search(connection: Any, base: str, search_filter: str, scope: Any, attributes: Sequence[str]) -> list[_Entry]:
+def _search(
+    connection: Any, directory: Directory, base: str, search_filter: str, scope: Any, attributes: Sequence[str]
+) -> list[_Entry]:
     """Return up to two entries, which is enough to tell whether a filter is ambiguous."""
-    connection.search(base, search_filter, scope, attributes=list(attributes), size_limit=2)
+    connection.search(base, search_filter, scope, directory.alias_mode, attributes=list(attributes), size_limit=2)
     return [
         _Entry(
             str(entry["dn"]),
@@ -233,7 +252,11 @@ def _user_attribute(directory: Directory) -> str:
 def _user_filters(directory: Directory) -> list[tuple[str, str]]:
     """List the filter templates that find a user, in order, each with the suffix that the user name gets."""
     filters = [(directory.userfilter or USERS, f"@{directory.upndomain}" if directory.upndomain else "")]
-    if directory.upndomain and not directory.searches and not directory.userfilter:
+    if (
+        directory.upndomain
+        and not directory.userfilter
+        and (directory.enable_samaccountname_login or not directory.searches)
+    ):
         filters.append((f"({_SAM}={{{{.Username}}}})", ""))  # Active Directory also binds SAMACCOUNTNAME@DOMAIN
     return filters
 
@@ -253,7 +276,7 @@ def _find(ldap3: Any, connection: Any, directory: Directory, name: str) -> _Entr
     attributes = sorted({directory.alias_attribute, *names, *ldap_account.STATE_ATTRIBUTES})
     for template, suffix in _user_filters(directory):
         search_filter = _filled(ldap3, template, UserAttr=_user_attribute(directory), Username=name + suffix)
-        if entries := _search(connection, directory.userdn, search_filter, ldap3.SUBTREE, attributes):
+        if entries := _search(connection, directory, directory.userdn, search_filter, ldap3.SUBTREE, attributes):
             return entries[0] if len(entries) == 1 else None
     return None
 
@@ -267,7 +290,7 @@ def _belongs_to_another(ldap3: Any, connection: Any, directory: Directory, alias
     """Whether an entry other than `dn` has this canonical name."""
     values = sorted({alias, alias.lower(), alias + _alias_suffix(directory)})
     tests = "".join(f"({directory.alias_attribute}={ldap3.utils.conv.escape_filter_chars(value)})" for value in values)
-    entries = _search(connection, directory.userdn, f"(|{tests})", ldap3.SUBTREE, [ldap3.NO_ATTRIBUTES])
+    entries = _search(connection, directory, directory.userdn, f"(|{tests})", ldap3.SUBTREE, [ldap3.NO_ATTRIBUTES])
     return any(entry.dn != dn for entry in entries)
 
 
@@ -299,7 +322,7 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
     names = tuple(filter(is_own, list(candidates)[:NAMES_MAX]))
     # Without binddn a login searches as the user and a renewal anonymously, so their results cannot be compared.
     with_password = directory.binddn and _search(
-        connection, entry.dn, "(userPassword=*)", ldap3.BASE, [ldap3.NO_ATTRIBUTES]
+        connection, directory, entry.dn, "(userPassword=*)", ldap3.BASE, [ldap3.NO_ATTRIBUTES]
     )
     return msgspec.structs.replace(
         person,
@@ -312,19 +335,21 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
 
 
 def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequence[str], dn: str) -> tuple[str, ...]:
-    if not directory.groupdn:
+    """Return a user's group names. This must be the connection's last search, because it may bind anonymously."""
+    if not directory.groupdn and not directory.use_token_groups:
         return ()
-    filters = sorted({_filled(ldap3, directory.groupfilter or GROUPS, UserDN=dn, Username=name) for name in usernames})
-    search_filter = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
-    connection.search(
-        directory.groupdn, search_filter, ldap3.SUBTREE, attributes=[directory.groupattr], size_limit=GROUPS_MAX
-    )
-    names: list[str] = []
-    for group_entry in connection.response or ():
-        if group_entry.get("type") == "searchResEntry":
-            values = group_entry["attributes"].get(directory.groupattr) or []
-            names += [str(value) for value in (values if isinstance(values, list) else [values])]
-    return tuple(names)
+    if directory.anonymous_group_search:
+        _bind(ldap3, connection, "", "")
+    if directory.use_token_groups:
+        values = ldap_groups.token_groups(connection, dn)
+    else:
+        template = directory.groupfilter or GROUPS
+        filters = sorted({_filled(ldap3, template, UserDN=dn, Username=name) for name in usernames})
+        search_filter = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
+        values = ldap_groups.search_groups(
+            connection, directory.groupdn, search_filter, directory.groupattr, directory.alias_mode
+        )
+    return ldap_groups.group_names(values, upper_case_cn_only=directory.use_pre111_group_cn_behavior)
 
 
 def _filled(ldap3: Any, template: str, **values: str) -> str:

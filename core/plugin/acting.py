@@ -20,7 +20,7 @@ before each step, and sets a timeout in the external system. An unconfirmed leas
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import datetime
@@ -30,7 +30,18 @@ from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.request import Act
 from holdfast.proto.errors import HoldfastError
 
-__all__ = ["ACT_S", "CONFIRMED_S", "LATE_S", "Act", "ActContext", "Deadline", "NothingDone", "Threads", "in_order"]
+__all__ = [
+    "ACT_S",
+    "CONFIRMED_S",
+    "LATE_S",
+    "Act",
+    "ActContext",
+    "Deadline",
+    "NothingDone",
+    "Threads",
+    "attempt_all",
+    "in_order",
+]
 
 T = TypeVar("T")
 
@@ -82,6 +93,20 @@ def in_order(*steps: Callable[[], object]) -> None:
             raise
 
 
+def attempt_all(steps: Iterable[Callable[[], object]]) -> None:
+    """Run every step of a revocation, even after a step has failed, and then raise the first error."""
+    errors = []
+    for step in steps:
+        try:
+            step()
+        except NothingDone as nothing:
+            errors.append(nothing.error)
+        except HoldfastError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+
+
 class Threads:
     """A thread pool for the calls of a blocking library. name: the thread name prefix.
 
@@ -95,9 +120,9 @@ class Threads:
         """Run a function in the pool and return its result."""
         return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
 
-    async def undo(self, function: Callable[..., object], /, *args: Any) -> None:
+    async def undo(self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function that undoes a side effect at revocation. It receives a deadline as its last argument."""
         try:
-            await self(function, *args, Deadline(ACT_S))
+            return await self(function, *args, Deadline(ACT_S))
         except NothingDone as nothing:
             raise nothing.error from None

@@ -6,12 +6,13 @@ Errors include only the LDAP result name, because the server's message may quote
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
 from holdfast.core.plugin.helpers.ldap import open_connection
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
@@ -22,17 +23,24 @@ SCHEMAS = ("openldap", "ad", "racf")
 _TIMEOUT_S = 10
 """The maximum timeout for one server, which leaves time to try the next URL."""
 
-_NOT_FOUND = ("noSuchObject", "noSuchAttribute")
-"""The LDAP results that mean that the entry or attribute to delete does not exist."""
+_ALREADY_DONE = ("noSuchObject", "noSuchAttribute", "attributeOrValueExists")
+"""The LDAP results that mean that an operation of a revocation has nothing left to change."""
 
 
 class LdapClient:
     """The LDAP operations that the engine uses."""
 
     def run(self, config: Config, steps: Sequence[Step], until: Deadline, *, undoing: bool = False) -> None:
-        """Apply LDIF operations in order. With `undoing`, a missing entry or attribute is not an error."""
+        """Apply LDIF operations in order.
+
+        With `undoing`, an operation that has already taken effect is not an error, and a rejected operation does not
+        stop the later ones, which may be those that end the account's access.
+        """
         with _connected(config, until) as connection:
-            in_order(*(_bind_step(connection, step, until, undoing=undoing) for step in steps))
+            if undoing:
+                attempt_all(partial(_undo, connection, step, until) for step in steps)
+            else:
+                in_order(*(partial(_apply, connection, step, until) for step in steps))
 
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         """Set an account's password. If `dn` is empty, the account is looked up by username."""
@@ -40,26 +48,81 @@ class LdapClient:
             until.remaining_s()
             _replace_password(connection, config, dn or _find_dn(connection, config, username), password)
 
+    def set_passwords(self, config: Config, passwords: Mapping[str, str], until: Deadline) -> None:
+        """Set the passwords of several accounts, by username. Nothing is changed unless all the accounts exist."""
 
-def _bind_step(connection: Any, step: Step, until: Deadline, *, undoing: bool) -> Callable[[], None]:
-    def do() -> None:
-        until.remaining_s()
-        try:
-            with _translate_errors():
-                if step.how == "add":
-                    connection.add(step.dn, attributes={name: list(values) for _, name, values in step.changes})
-                elif step.how == "delete":
-                    connection.delete(step.dn)
-                else:
-                    changes: dict[str, list[Any]] = {}
-                    for how, name, values in step.changes:
-                        changes.setdefault(name, []).append((f"MODIFY_{how.upper()}", list(values)))
-                    connection.modify(step.dn, changes)
-        except _LdapRejected as error:
-            if not undoing or error.code not in _NOT_FOUND:
-                raise
+        def replace(dn: str, password: str) -> None:
+            until.remaining_s()
+            _replace_password(connection, config, dn, password)
 
-    return do
+        with _connected(config, until) as connection:
+            by_dn = {_find_dn(connection, config, username): password for username, password in passwords.items()}
+            if len(by_dn) < len(passwords):
+                raise NothingDone(FailedPrecondition("two of the names belong to one account: list each account once"))
+            in_order(*(partial(replace, dn, password) for dn, password in by_dn.items()))
+
+    def set_own_password(self, config: Config, password: str, until: Deadline) -> None:
+        """Set the password of the account that the engine binds as."""
+        if "=" in config.binddn:
+            self.set_password(config, "", config.binddn, password, until)
+            return
+        name = config.bind_name  # Active Directory also binds NAME@DOMAIN and DOMAIN\NAME
+        account = name.rpartition("\\")[2].partition("@")[0]
+        with _connected(config, until) as connection:
+            dn = _find_first(connection, config, [("userPrincipalName", name), ("sAMAccountName", account)])
+            until.remaining_s()
+            _replace_password(connection, config, dn, password)
+
+
+def _apply(connection: Any, step: Step, until: Deadline) -> None:
+    until.remaining_s()
+    with _translate_errors():
+        if step.how == "add":
+            connection.add(step.dn, attributes={name: list(values) for _, name, values in step.changes})
+        elif step.how == "delete":
+            connection.delete(step.dn)
+        else:
+            changes: dict[str, list[Any]] = {}
+            for how, name, values in step.changes:
+                changes.setdefault(name, []).append((f"MODIFY_{how.upper()}", list(values)))
+            connection.modify(step.dn, changes)
+
+
+def _undo(connection: Any, step: Step, until: Deadline) -> None:
+    """Apply an operation of a revocation, unless it has already taken effect."""
+    try:
+        _apply(connection, step, until)
+    except _LdapRejected as error:
+        if len(parts := _split(step)) > 1:  # a modification is atomic, so one rejected change has prevented the others
+            attempt_all(partial(_undo, connection, part, until) for part in parts)
+        elif error.code not in _ALREADY_DONE and not (
+            error.code == "unwillingToPerform" and _is_removed(connection, step)
+        ):
+            raise
+
+
+def _split(step: Step) -> list[Step]:
+    """Split a modification into its changes, and a deletion of several values into one deletion for each."""
+    return [
+        Step(step.dn, step.how, ((how, name, part),))
+        for how, name, values in (step.changes if step.how == "modify" else ())
+        for part in ([(value,) for value in values] if how == "delete" and values else [values])
+    ]
+
+
+def _is_removed(connection: Any, step: Step) -> bool:
+    """Return whether a step deletes one value that the entry does not have.
+
+    Active Directory rejects the removal of a user who is not in the group with a result that does not say why.
+    """
+    if step.how != "modify" or [(how, len(values)) for how, _, values in step.changes] != [("delete", 1)]:
+        return False
+    [(_, name, (value,))] = step.changes
+    try:
+        with _translate_errors():
+            return not connection.compare(step.dn, name, value)
+    except _LdapRejected as error:
+        return error.code == "noSuchAttribute"
 
 
 def _replace_password(connection: Any, config: Config, dn: str, password: str) -> None:
@@ -77,14 +140,23 @@ def _replace_password(connection: Any, config: Config, dn: str, password: str) -
 
 def _find_dn(connection: Any, config: Config, username: str) -> str:
     """Return the DN of the account with this username. Raises NothingDone unless exactly one entry matches."""
+    names = [f"{username}@{config.upndomain}", username] if config.upndomain else [username]
+    return _find_first(connection, config, [(config.attribute, name) for name in names])
+
+
+def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]]) -> str:
+    """Search for each attribute and value until an entry matches, and return its DN. Raises as `_find_dn` does."""
     from ldap3 import NO_ATTRIBUTES, SUBTREE
     from ldap3.utils.conv import escape_filter_chars
 
-    name = f"{username}@{config.upndomain}" if config.upndomain else username
-    search_filter = f"({config.attribute}={escape_filter_chars(name)})"
-    with _translate_errors():
-        connection.search(config.userdn, search_filter, SUBTREE, attributes=[NO_ATTRIBUTES], size_limit=2)
-    entries = [entry["dn"] for entry in connection.response or () if entry.get("type") == "searchResEntry"]
+    entries = []
+    for attribute, value in tests:
+        search_filter = f"({attribute}={escape_filter_chars(value)})"
+        with _translate_errors():
+            connection.search(config.userdn, search_filter, SUBTREE, config.alias_mode, [NO_ATTRIBUTES], size_limit=2)
+        entries = [entry["dn"] for entry in connection.response or () if entry.get("type") == "searchResEntry"]
+        if entries:
+            break
     if len(entries) != 1:
         raise NothingDone(
             FailedPrecondition(
@@ -114,8 +186,8 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
             server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=timeout_s)
             connection = ldap3.Connection(
                 server,
-                config.binddn,
-                password,
+                config.bind_name,
+                password.encode(),  # ldap3 would normalize a string
                 receive_timeout=timeout_s,
                 raise_exceptions=True,
                 auto_referrals=False,

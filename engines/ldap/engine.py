@@ -32,8 +32,9 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
 from holdfast.core.plugin.helpers.due_index import do_first_due
 from holdfast.core.plugin.helpers.http_json import trust_of
+from holdfast.core.plugin.helpers.ldap import CONNECTION_FIELDS, check_feature_level, connection_settings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ldap import ldif
@@ -54,7 +55,7 @@ _NAME = "The name of the role. It may contain slashes."
 
 _CONFIG: Mapping[str, Field] = {
     "url": Text("ldaps://HOST, or ldap://HOST with starttls. Several comma-separated URLs are tried in order."),
-    "binddn": Text("The DN that the engine binds as."),
+    "binddn": Text("The DN that the engine binds as, or with upndomain its account name."),
     "bindpass": Text("The password of binddn. It is never returned.", secret=True),
     "userdn": Text("The base DN for account searches."),
     "userattr": Text(
@@ -77,6 +78,7 @@ _CONFIG: Mapping[str, Field] = {
         "By default, do not rotate the password when a static role is created, but only when it is first due.",
         default=False,
     ),
+    **CONNECTION_FIELDS,
 }
 _ROLE: Mapping[str, Field] = {
     "creation_ldif": Text(
@@ -159,7 +161,7 @@ class LdapEngine:
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         if config is None:
             raise NotFound("the engine is not configured")
-        data = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name)}
+        data = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name) and name != "client_tls_key"}
         return Response(data={**data, "userattr": config.attribute})
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -169,6 +171,7 @@ class LdapEngine:
         before = await find(view, f"{CONFIG}/{ROOT}", Config)
         ctx = completed(ctx, _CONFIG, before)
         parameters = {name: value for name, value in ctx.data.items() if name in Config.__struct_fields__}
+        parameters |= await connection_settings(view, ctx.data, before)
         same_login = before is not None and (before.url, before.binddn) == (ctx.data["url"], ctx.data["binddn"])
         password = ctx.data["bindpass"] or (before.password if before is not None and same_login else "")
         if before is not None and not password:
@@ -185,6 +188,7 @@ class LdapEngine:
             config = msgspec.structs.replace(config, next_password=before.next_password)
         config.check()
         trust_of(config.certificate, "certificate")
+        await check_feature_level(view, config, CONNECTION_FIELDS)
         save(view, f"{CONFIG}/{ROOT}", config)
         return Response()
 
@@ -199,7 +203,7 @@ class LdapEngine:
         return self._root.begin(ctx, view, ROOT, config, await new_password(ctx, config))
 
     async def _set_root(self, config: Config, password: str, until: Deadline) -> None:
-        await self._threads(self._directory.set_password, config, "", config.binddn, password, until)
+        await self._threads(self._directory.set_own_password, config, password, until)
 
     # --- roles
 
@@ -251,6 +255,15 @@ class LdapEngine:
             ),
             act=Act(do=make),
         )
+
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Apply the current TTLs of the lease's role or library."""
+        if "lent" in context.private:
+            return await self._libraries.renew(context, view)
+        role = await find(view, f"{ROLES}/{context.path.removeprefix('creds/')}", Role)
+        if role is None:
+            raise RenewalRejected("the lease cannot be renewed because its role has been deleted")
+        return limit_renewal(context, role.default_ttl, role.max_ttl)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete a dynamic account, or check in a library account."""

@@ -1,8 +1,8 @@
 """Service account check-out: libraries of existing accounts, each used by one client at a time.
 
-A check-out sets a new password and returns it. A check-in or the end of the lease sets another password that is never
-returned. After a failed check-out, the account stays unavailable until a delayed password change can no longer take
-effect.
+An account gets a password that is never returned when it is added to a library, when it is checked in, and when its
+lease ends. A check-out sets a new password and returns it. After a failed check-out, the account stays unavailable
+until a delayed password change can no longer take effect.
 """
 
 from __future__ import annotations
@@ -28,15 +28,13 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.acting import LATE_S, ActContext, Threads
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
-from holdfast.core.plugin.helpers.credentials.usernames import random_text
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
+from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.records import (
     LENT,
     LIBRARY,
-    PASSWORD_LENGTH,
     CheckOut,
     Library,
     account_path,
@@ -121,8 +119,7 @@ class Libraries(Folder[Library]):
         )
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Create or update a library."""
-        name = ctx.fields["name"]
+        """Create or update a library. It is stored once the passwords of the added accounts have been changed."""
         parameters = {key: value for key, value in ctx.data.items() if value is not None}
         before = await self.find(ctx, view)
         if not parameters.get(
@@ -132,13 +129,39 @@ class Libraries(Folder[Library]):
         after = Library(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
         if not 0 < after.ttl <= after.max_ttl:
             raise InvalidArgument("ttl must be greater than 0 and not longer than max_ttl", field="ttl")
-        accounts = after.service_account_names
-        removed = [existing for existing in before.service_account_names if existing not in accounts] if before else []
-        await self._release(view, removed)
+        existing = before.service_account_names if before else ()
+        added = [account for account in after.service_account_names if account not in existing]
+        if not added:
+            await self._store(ctx, view, before, after)
+            return Response()
+        await self._check_available(ctx, view, existing, after.service_account_names)
+        config = await load_config(view)
+        passwords = {account: await new_password(ctx, config) for account in added}
+
+        async def do(context: ActContext) -> None:
+            await self._threads(self._directory.set_passwords, config, passwords, context.until)
+
+        async def record(view: StorageView) -> None:
+            if await self.find(ctx, view) != before:
+                raise FailedPrecondition("the library was changed concurrently: read it, then retry")
+            await self._store(ctx, view, before, after)
+
+        return Response(act=Act(do=do, record=record))
+
+    async def _check_available(
+        self, ctx: HandlerContext, view: StorageView, existing: Sequence[str], accounts: Sequence[str]
+    ) -> None:
+        """Raise the errors of `_store` without writing, so that no password changes for a write that is rejected."""
+        for account in sorted({*existing} ^ {*accounts}):
+            await check_unmanaged(view, account.casefold(), f"{LIBRARY}/{ctx.fields['name']}")
+            await _check_checked_in(view, account)
+
+    async def _store(self, ctx: HandlerContext, view: StorageView, before: Library | None, after: Library) -> None:
+        existing, accounts = before.service_account_names if before else (), after.service_account_names
+        await self._release(view, [account for account in existing if account not in accounts])
         for account in accounts:
-            await manage(view, account.casefold(), f"{LIBRARY}/{name}")
+            await manage(view, account.casefold(), f"{LIBRARY}/{ctx.fields['name']}")
         self.save(ctx, view, after)
-        return Response()
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a library. Its accounts remain in the directory."""
@@ -149,10 +172,7 @@ class Libraries(Folder[Library]):
 
     async def _release(self, view: StorageView, accounts: Sequence[str]) -> None:
         for account in accounts:
-            if await find(view, account_path(LENT, account), CheckOut) is not None:
-                raise FailedPrecondition(
-                    "an account is checked out: check it in first at library/manage/<name>/check-in"
-                )
+            await _check_checked_in(view, account)
             release(view, account.casefold())
 
     async def status(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -244,6 +264,16 @@ class Libraries(Folder[Library]):
 
         return Response(data={"check_ins": list(checkouts)}, act=Act(do=do, record=record))
 
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Apply the library's current TTLs. Raises RenewalRejected if the account has been checked in."""
+        checkout = await find(view, account_path(LENT, context.private["account"]), CheckOut)
+        library = None if checkout is None else await find(view, f"{LIBRARY}/{checkout.library}", Library)
+        if checkout is None or library is None or checkout.id != context.private["lent"]:
+            raise RenewalRejected(
+                "the lease cannot be renewed because its account has been checked in: check out again"
+            )
+        return limit_renewal(context, library.ttl, library.max_ttl)
+
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Check in the lease's account, unless it has already been checked in."""
         path = account_path(LENT, context.private["account"])
@@ -251,10 +281,18 @@ class Libraries(Folder[Library]):
         if checkout is None or checkout.id != context.private["lent"]:
             return
         config = await load_config(view)
-        password = random_text(config.length or PASSWORD_LENGTH, context.random_bytes)
+        try:
+            password = await new_password(context, config)
+        except FailedPrecondition:  # a deleted password policy must not leave the borrower's password valid
+            password = await new_password(context, msgspec.structs.replace(config, password_policy=""))
         await self._threads.undo(self._directory.set_password, config, context.private["account"], "", password)
         if checkout.given or context.now.timestamp() >= checkout.since + LATE_S:
             view.delete(path)
+
+
+async def _check_checked_in(view: StorageView, account: str) -> None:
+    if await find(view, account_path(LENT, account), CheckOut) is not None:
+        raise FailedPrecondition("an account is checked out: check it in first at library/manage/<name>/check-in")
 
 
 def _is_borrower(ctx: HandlerContext, lent: CheckOut) -> bool:

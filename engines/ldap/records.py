@@ -20,6 +20,7 @@ from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint
+from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition
@@ -58,6 +59,12 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
     def passwords(self) -> tuple[str, ...]:
         """The passwords to try when binding: the current one and, during a rotation, the pending one."""
         return (self.password, self.next_password) if self.next_password else (self.password,)
+
+    @property
+    def bind_name(self) -> str:
+        """The name to bind with. With `upndomain`, binddn may be a plain account name."""
+        is_plain = self.upndomain and not any(separator in self.binddn for separator in "=@\\")
+        return f"{self.binddn}@{self.upndomain}" if is_plain else self.binddn
 
     @property
     def attribute(self) -> str:
@@ -133,7 +140,7 @@ async def load_config(view: StorageView) -> Config:
     return config
 
 
-async def new_password(context: HandlerContext | PeriodicContext, config: Config) -> str:
+async def new_password(context: HandlerContext | LeaseContext | PeriodicContext, config: Config) -> str:
     """Generate a password using the configured password policy or Vault's default rules."""
     if config.password_policy:
         return await context.make_password(config.password_policy)

@@ -180,3 +180,111 @@ async def test_whatever_is_interrupted_leaves_no_account(directory: Slapd, monke
     written = {"config": config(directory), "role/web": ROLE}
     ask = ("read", "creds/web", {})
     assert await nothing_is_left(monkeypatch, LdapEngine, written, ask, lambda: people(directory)) >= 3
+
+
+def add_account(directory: Slapd, name: str, password: str = "earlier") -> str:
+    dn = f"uid={name},{PEOPLE}"
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.add(dn, "inetOrgPerson", {"cn": name, "sn": name, "userPassword": password})
+    return dn
+
+
+async def revoke(rig: MountedRig, lease_id: str) -> None:
+    await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+
+
+async def renew(rig: MountedRig, lease_id: str) -> int:
+    return (await rig.whole("update", "sys/leases/renew", {"lease_id": lease_id, "increment": "2h"})).lease_duration_s
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_the_end_of_a_check_out_uses_the_password_policy_while_it_exists(
+    directory: Slapd, namespace: str
+) -> None:
+    rig, name = await started(directory), f"policy{len(namespace)}"
+    dn = add_account(directory, name)
+    if namespace:
+        await rig.ask("update", "sys/namespaces/team")
+        await rig.ask("update", "team/sys/mounts/ldap", {"type": "ldap"})
+    policy = f"{namespace}sys/policies/password/p"
+    await rig.ask("update", policy, {"policy": 'length = 8\nrule "charset" { charset = "a" }'})
+    await rig.ask("update", f"{namespace}ldap/config", config(directory, password_policy="p"))
+    await rig.ask("update", f"{namespace}ldap/library/team", {"service_account_names": name})
+
+    async def check_out_and_revoke(change: tuple[Any, ...]) -> str:
+        loan = await rig.whole("update", f"{namespace}ldap/library/team/check-out")
+        await rig.ask(*change)
+        await rig.ask("update", f"{namespace}sys/leases/revoke", {"lease_id": loan.lease_id, "sync": True})
+        return str(loan.data["password"])
+
+    await check_out_and_revoke(("update", policy, {"policy": 'length = 8\nrule "charset" { charset = "!" }'}))
+    assert logs_in(directory, dn, "!" * 8)
+    assert not logs_in(directory, dn, await check_out_and_revoke(("delete", policy)))
+
+
+async def test_a_rejected_deletion_step_is_reported_and_does_not_stop_the_others(directory: Slapd) -> None:
+    rejected = f"dn: {PEOPLE}\nchangetype: delete\n\n"  # the entry has children
+    rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": rejected + DELETION})
+    lease = await rig.whole("read", "ldap/creds/web")
+    with pytest.raises(FailedPrecondition):
+        await revoke(rig, lease.lease_id)
+    assert not logs_in(directory, lease.data["distinguished_names"][0], lease.data["password"])
+
+
+async def test_a_missing_value_does_not_skip_the_rest_of_a_modification(directory: Slapd) -> None:
+    lock = DELETION.replace("delete", "modify") + "delete: description\n-\ndelete: userPassword\n-\n"
+    rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": lock})
+    lease = await rig.whole("read", "ldap/creds/web")
+    await revoke(rig, lease.lease_id)
+    assert not logs_in(directory, lease.data["distinguished_names"][0], lease.data["password"])
+
+
+async def test_a_library_changes_the_passwords_of_added_accounts_only(directory: Slapd) -> None:
+    rig, first, second = await started(directory), add_account(directory, "first"), add_account(directory, "second")
+    with pytest.raises(FailedPrecondition, match="exactly one account"):
+        await rig.ask("update", "ldap/library/team", {"service_account_names": "first,mistyped"})
+    assert logs_in(directory, first, "earlier")
+    await rig.ask("update", "ldap/library/team", {"service_account_names": "first"})
+    assert not logs_in(directory, first, "earlier")
+    loan = await rig.ask("update", "ldap/library/team/check-out")
+    with pytest.raises(InvalidArgument, match="another role or library"):
+        await rig.ask("update", "ldap/library/other", {"service_account_names": "first"})
+    with pytest.raises(FailedPrecondition, match="checked out"):
+        await rig.ask("update", "ldap/library/team", {"service_account_names": "second"})
+    assert logs_in(directory, second, "earlier")
+    await rig.ask("update", "ldap/library/team", {"service_account_names": "first,second"})
+    assert logs_in(directory, first, loan["password"])
+    assert not logs_in(directory, second, "earlier")
+
+
+async def test_a_renewal_checks_the_role_again(directory: Slapd) -> None:
+    rig = await started(directory, **{"team/web": ROLE})
+    lease_id = (await rig.whole("read", "ldap/creds/team/web")).lease_id
+    await rig.ask("update", "ldap/role/team/web", {"max_ttl": "10m"})
+    assert 590 < await renew(rig, lease_id) <= 600
+    rig.advance(120)
+    await rig.ask("update", "ldap/role/team/web", {"max_ttl": "1m"})
+    with pytest.raises(FailedPrecondition, match="older than the maximum TTL"):
+        await renew(rig, lease_id)
+    await rig.ask("delete", "ldap/role/team/web")
+    with pytest.raises(FailedPrecondition, match="role has been deleted"):
+        await renew(rig, lease_id)
+    await revoke(rig, lease_id)
+
+
+async def test_a_renewal_checks_the_library_and_the_check_out_again(directory: Slapd) -> None:
+    rig, _ = await started(directory), add_account(directory, "renewed")
+    await rig.ask("update", "ldap/library/team", {"service_account_names": "renewed"})
+    lease_id = (await rig.whole("update", "ldap/library/team/check-out")).lease_id
+    await rig.ask("update", "ldap/library/team", {"ttl": "5m", "max_ttl": "10m"})
+    assert 590 < await renew(rig, lease_id) <= 600
+    await rig.ask("update", "ldap/library/team/check-in")
+    await rig.ask("update", "ldap/library/team/check-out")
+    with pytest.raises(FailedPrecondition, match="checked in"):
+        await renew(rig, lease_id)
+
+
+async def test_bindpass_is_sent_as_typed(directory: Slapd) -> None:
+    dn, rig = add_account(directory, "squared", "m\u00b2"), await started(directory)
+    await rig.ask("update", "ldap/config", config(directory, binddn=dn, bindpass="m\u00b2"))
+    await rig.ask("update", "ldap/rotate-root")

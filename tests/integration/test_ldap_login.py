@@ -1,13 +1,19 @@
 """Logins by a real directory server: who gets in, as what, and what a wrong configuration says."""
 
+import asyncio
+import ssl
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
+import ldap3
 import pytest
 from support.core_node import CoreNode
-from support.slapd import BASE, PASSWORDS, SEARCHER, Slapd, slapd
+from support.feature_levels import set_level
+from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
 
 from holdfast.auth.ldap import LdapMethod
+from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 
 
@@ -123,3 +129,125 @@ async def test_what_is_wrong_with_the_directory_is_said_without_a_password(direc
     for config in ({"url": "ldap://ldap.example.com"}, {"url": "http://x"}, {"insecure_tls": True}, {"userdn": ""}):
         with pytest.raises(InvalidArgument):
             await node.ask("update", "auth/ldap/config", searching(directory, **config))
+
+
+def add_person(directory: Slapd, name: str, **attributes: Any) -> None:
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.add(f"uid={name},ou=people,{BASE}", "inetOrgPerson", {"cn": name, "sn": name, **attributes})
+
+
+async def test_passwords_are_sent_as_typed(directory: Slapd) -> None:
+    node = await node_with(searching(directory))
+    for number, password in enumerate(("m\u00b2", "a\u00b4", "abc\u05d0", "a\U0001f600")):
+        add_person(directory, f"typed{number}", userPassword=password.encode())
+        await login(node, f"typed{number}", password)
+
+
+async def test_a_group_that_is_given_as_a_dn_is_named_by_its_cn(directory: Slapd) -> None:
+    """seeAlso holds DNs as memberOf does, and needs no overlay."""
+    groups = [f"cn=Ops,ou=groups,{BASE}", f"cn=R\\, D,{BASE}", f"cn=whole,{BASE}"]
+    add_person(directory, "member", userPassword="x", seeAlso=groups)
+    config = searching(directory, groupdn=f"ou=people,{BASE}", groupfilter="(uid={{.Username}})", groupattr="seealso")
+    node = await node_with(config)
+    await node.ask("update", "auth/ldap/groups/r, d", {"policies": "research"})
+    await node.ask("update", f"auth/ldap/groups/{groups[2]}", {"policies": "whole"})
+    assert {"web", "research", "whole"} <= {*(await login(node, "member", "x"))["policies"]}
+    await node.ask("update", "auth/ldap/config", {"use_pre111_group_cn_behavior": True})
+    assert (await login(node, "member", "x"))["policies"] == ["default", "staff", "whole"]
+
+
+async def test_an_anonymous_group_search_does_not_use_the_search_account(directory: Slapd) -> None:
+    node = await node_with(searching(directory, anonymous_group_search=True))
+    with pytest.raises(Unavailable, match="NoSuchObject"):  # this directory hides its groups from anonymous clients
+        await login(node, "ada")
+
+
+async def test_alias_entries_are_followed_only_on_request(directory: Slapd) -> None:
+    guests = f"ou=guests,{BASE}"
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.add(guests, "organizationalUnit")
+        target = {"aliasedObjectName": f"uid=ada,ou=people,{BASE}"}
+        assert manager.add(f"cn=guest,{guests}", ["alias", "extensibleObject"], target)
+    node = await node_with(searching(directory, userdn=guests))
+    with pytest.raises(Unauthenticated):
+        await login(node, "ada")
+    await node.ask("update", "auth/ldap/config", {"dereference_aliases": "searching"})
+    await login(node, "ada")
+
+
+async def test_tls_versions_and_the_server_name_reach_the_server(tmp_path: Path) -> None:
+    certificate, key = self_signed(tmp_path, "DNS:localhost")
+    context, names = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), list[str | None]()
+    context.load_cert_chain(certificate, key)
+    context.sni_callback = lambda _socket, name, _context: names.append(name)
+    versions = list[str]()
+
+    def record(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        versions.append(writer.get_extra_info("ssl_object").version())
+        writer.close()
+
+    async def negotiated(**settings: str) -> set[str]:
+        versions.clear()
+        url = f"ldaps://localhost:{server.sockets[0].getsockname()[1]}"
+        node = await node_with({"url": url, "userdn": BASE, "certificate": certificate.read_text(), **settings})
+        with pytest.raises(Unavailable):
+            await login(node, "ada")
+        return set(versions)
+
+    async with await asyncio.start_server(record, "127.0.0.1", 0, ssl=context) as server:
+        assert await negotiated() == {"TLSv1.3"}
+        assert await negotiated(tls_max_version="tls12") == {"TLSv1.2"}
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        assert await negotiated(tls_min_version="tls13") == set()
+    assert set(names) == {"localhost"}
+
+
+async def test_a_client_certificate_is_presented_and_its_key_is_not_returned(tmp_path: Path) -> None:
+    (tmp_path / "client").mkdir()
+    certificate, key = self_signed(tmp_path / "client", "DNS:client")
+    with slapd(tmp_path, f"TLSCACertificateFile {certificate}\nTLSVerifyClient demand") as server:
+        node = await node_with(searching(server, url=server.secure, certificate=server.certificate))
+        with pytest.raises(Unavailable):
+            await login(node, "ada")
+        pair = {"client_tls_cert": certificate.read_text(), "client_tls_key": key.read_text()}
+        await node.ask("update", "auth/ldap/config", pair)
+        await node.ask("update", "auth/ldap/config", {"token_ttl": "1h"})
+        await login(node, "ada")
+    assert "PRIVATE" not in repr(await node.ask("read", "auth/ldap/config"))
+    await node.ask("update", "auth/ldap/config", {"client_tls_cert": ""})
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"tls_min_version": "tls13", "tls_max_version": "tls12"},
+        {"tls_min_version": "tls10", "tls_max_version": "tls11"},
+        {"client_tls_cert": "not PEM"},
+        {"client_tls_key": "not PEM"},
+        {"username_as_alias": True, "userfilter": "(mail={{.Username}})"},
+        {"use_token_groups": True, "userdn": "", "upndomain": "example.com"},
+    ],
+)
+async def test_settings_that_cannot_be_enforced_are_rejected(directory: Slapd, settings: dict[str, Any]) -> None:
+    with pytest.raises(InvalidArgument):
+        await node_with(searching(directory, **settings))
+
+
+async def test_settings_that_older_nodes_would_ignore_need_the_feature_level(directory: Slapd) -> None:
+    node = await CoreNode(methods=[LdapMethod()]).bootstrap()
+    await set_level(node, FeatureLevel.V0_2)
+    await node.ask("update", "sys/auth/ldap", {"type": "ldap"})
+    await node.ask("update", "auth/ldap/config", searching(directory, tls_min_version="tls12"))
+    with pytest.raises(FailedPrecondition, match="tls_min_version needs feature level"):
+        await node.ask("update", "auth/ldap/config", {"tls_min_version": "tls13"})
+
+
+async def test_diagnose_reports_a_method_that_cannot_check_accounts_at_renewal(directory: Slapd) -> None:
+    async def paths(**settings: str) -> list[str]:
+        findings = (await (await node_with(searching(directory, **settings))).ask("read", "sys/diagnostics"))[
+            "findings"
+        ]
+        return [finding["path"] for finding in findings if "ldap" in finding["path"]]
+
+    assert await paths() == []
+    assert await paths(binddn="", bindpass="") == ["auth/ldap/config"]

@@ -1,6 +1,6 @@
 """The sample requests of the LDAP engine, for the conformance kit, with a directory that is a dictionary."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -38,6 +38,9 @@ class FakeDirectory(LdapClient):
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         if username == "nobody":
             raise NothingDone(FailedPrecondition("there is no such account"))
+
+    def set_passwords(self, config: Config, passwords: Mapping[str, str], until: Deadline) -> None:
+        """Accept any accounts."""
 
 
 FAKE = FakeDirectory()

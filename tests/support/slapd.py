@@ -53,16 +53,22 @@ def _entries() -> str:
     return top + others + units + people + groups
 
 
-@contextmanager
-def slapd(folder: Path) -> Iterator[Slapd]:
-    """One that answers, ended at the end."""
-    program = require("slapd")
+def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
+    """Write a certificate with one subject alternative name, and its key."""
     certificate, key = folder / "server.crt", folder / "server.key"
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
-         "-subj", "/CN=directory", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate],
+         "-subj", "/CN=directory", "-addext", f"subjectAltName={name}", "-keyout", key, "-out", certificate],
         check=True, capture_output=True,
     )  # fmt: skip
+    return certificate, key
+
+
+@contextmanager
+def slapd(folder: Path, settings: str = "") -> Iterator[Slapd]:
+    """Run a server until the block ends. settings: more global lines for slapd.conf."""
+    program = require("slapd")
+    certificate, key = self_signed(folder, "IP:127.0.0.1")
     (folder / "data").mkdir()
     schemas = "\n".join(f"include {SCHEMA}/{name}.schema" for name in ("core", "cosine", "inetorgperson"))
     (folder / "slapd.conf").write_text(f"""{schemas}
@@ -71,6 +77,7 @@ moduleload back_mdb
 pidfile {folder}/pid
 TLSCertificateFile {certificate}
 TLSCertificateKeyFile {key}
+{settings}
 database mdb
 suffix "{BASE}"
 directory {folder}/data

@@ -6,13 +6,37 @@ Connections use ldap3, from the `ldap` extra, which is imported on first use.
 from __future__ import annotations
 
 import ssl
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import msgspec
 
-from holdfast.common.tls import client_context
+from holdfast.common.tls import client_context, load_client_certificate
+from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, split
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
+
+_TLS_VERSIONS = ("tls10", "tls11", "tls12", "tls13")
+
+_DEREFERENCE = {"never": "NEVER", "searching": "SEARCH", "finding": "FINDING_BASE", "always": "ALWAYS"}
+"""ldap3's name for each value of dereference_aliases."""
+
+CONNECTION_FIELDS: Mapping[str, Field] = {
+    "tls_min_version": Text(
+        "Minimum TLS version. Versions below TLS 1.2 are never used.", choices=_TLS_VERSIONS, default="tls12"
+    ),
+    "tls_max_version": Text("Maximum TLS version: tls12 or tls13.", choices=_TLS_VERSIONS, default="tls13"),
+    "client_tls_cert": Text("PEM-encoded client certificate to present to the LDAP server.", bytes_max=64 * 1024),
+    "client_tls_key": Text(
+        "PEM-encoded private key of client_tls_cert. It is never returned.", bytes_max=16 * 1024, secret=True
+    ),
+    "dereference_aliases": Text(
+        "When searches follow LDAP alias entries. Defaults to never.", choices=tuple(_DEREFERENCE)
+    ),
+}
+"""Parameters of the LDAP secrets engine and auth methods. They need feature level 0.3."""
 
 
 class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -21,15 +45,38 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
     url: one URL, or several separated by commas and tried in order.
     certificate: the trusted CA certificates in PEM; empty for the system's.
     request_timeout: in seconds.
+
+    `CONNECTION_FIELDS` describes the other fields. Their defaults here are what records without them mean.
     """
 
     url: str
     starttls: bool = False
     certificate: str = ""
     request_timeout: int = 10
+    tls_min_version: str = "tls12"
+    tls_max_version: str = "tls13"
+    client_tls_cert: str = ""
+    client_tls_key: str = ""
+    dereference_aliases: str = "always"
+
+    @property
+    def alias_mode(self) -> str:
+        """The `dereference_aliases` argument of ldap3's searches."""
+        return _DEREFERENCE[self.dereference_aliases]
+
+    def tls_context(self) -> ssl.SSLContext:
+        """Create the TLS context. Raises OSError."""
+        context = client_context(cadata=self.certificate or None)
+        if self.tls_min_version == "tls13":
+            context.minimum_version = ssl.TLSVersion.TLSv1_3
+        if self.tls_max_version == "tls12":
+            context.maximum_version = ssl.TLSVersion.TLSv1_2
+        if self.client_tls_cert:
+            load_client_certificate(context, self.client_tls_cert, self.client_tls_key)
+        return context
 
     def check(self) -> None:
-        """Raise InvalidArgument for an invalid URL, or for one that would send passwords unencrypted."""
+        """Raise InvalidArgument for invalid settings, or for a URL that would send passwords unencrypted."""
         for url in self.urls():
             parts = split(url, "url")
             is_loopback = parts.hostname in LOOPBACK
@@ -37,10 +84,42 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
                 raise InvalidArgument("url must be an LDAP URL, such as ldaps://ldap.example.com", field="url")
             if parts.scheme == "ldap" and not self.starttls and not is_loopback:
                 raise InvalidArgument("url is not encrypted: use ldaps://, or set starttls=true", field="url")
+        if self.tls_max_version < max(self.tls_min_version, "tls12"):
+            raise InvalidArgument("tls_max_version must be at least tls12 and tls_min_version", field="tls_max_version")
+        if self.client_tls_cert or self.client_tls_key:
+            try:
+                load_client_certificate(
+                    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), self.client_tls_cert, self.client_tls_key
+                )
+            except OSError:
+                raise InvalidArgument(
+                    "client_tls_cert and client_tls_key must be a PEM certificate and its unencrypted private key",
+                    field="client_tls_key",
+                ) from None
 
     def urls(self) -> list[str]:
         """Return the individual URLs."""
         return [url.strip() for url in self.url.split(",") if url.strip()]
+
+
+async def connection_settings(
+    view: StorageView, data: Mapping[str, Any], before: LdapEndpoint | None
+) -> dict[str, Any]:
+    """Return the values of `CONNECTION_FIELDS` for a write. The stored client key is retained with its certificate."""
+    settings = {name: data[name] or field.default for name, field in CONNECTION_FIELDS.items()}
+    if before is not None and settings["client_tls_key"] in ("", before.client_tls_key):
+        settings["client_tls_key"] = before.client_tls_key if settings["client_tls_cert"] else ""
+    if not settings["dereference_aliases"]:
+        settings["dereference_aliases"] = "never" if await view.feature_level() >= FeatureLevel.V0_3 else "always"
+    return settings
+
+
+async def check_feature_level(view: StorageView, endpoint: LdapEndpoint, names: Iterable[str]) -> None:
+    """Raise FailedPrecondition if one of the named settings is in use while an older node could ignore it."""
+    defaults = {field.name: field.default for field in msgspec.structs.fields(endpoint)}
+    for name in names:
+        if getattr(endpoint, name) != defaults[name]:
+            (await view.feature_level()).require(FeatureLevel.V0_3, name)
 
 
 def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
@@ -57,7 +136,7 @@ def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
 
         def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:  # noqa: ARG002, FBT001
             try:
-                context = client_context(cadata=endpoint.certificate or None)
+                context = endpoint.tls_context()
                 connection.socket = context.wrap_socket(connection.socket, server_hostname=connection.server.host)
             except ssl.SSLError as error:
                 failures.append(error)

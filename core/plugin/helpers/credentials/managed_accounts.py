@@ -16,13 +16,18 @@ async def manage(view: StorageView, account: str, by: str) -> None:
 
     account: identifies the account within the mount.
     """
+    await check_unmanaged(view, account, by)
+    view.put(_path(account), by.encode())
+
+
+async def check_unmanaged(view: StorageView, account: str, by: str) -> None:
+    """Raise InvalidArgument if an existing record other than `by` manages the account."""
     other = (await view.get(_path(account)) or by.encode()).decode(errors="replace")
     if other != by and await view.get(other) is not None:
         raise InvalidArgument(
             "another role or library of this mount rotates the password of this account: delete that one first",
             field="username",
         )
-    view.put(_path(account), by.encode())
 
 
 def release(view: StorageView, account: str) -> None:

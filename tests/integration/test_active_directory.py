@@ -1,0 +1,173 @@
+"""The LDAP secrets engine and auth method with Samba as an Active Directory domain controller."""
+
+import itertools
+from collections.abc import Iterator
+from typing import Any
+
+import ldap3
+import pytest
+from support.core_node import CoreNode
+from support.mounted_rig import MountedRig
+from support.samba import DOMAIN, PASSWORD, USERS, Samba, samba
+
+from holdfast.auth.ldap import LdapMethod
+from holdfast.engines.ldap import LdapEngine
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated
+
+pytestmark = pytest.mark.slow
+
+
+class Domain:
+    """Administers the domain, and creates objects with unique names."""
+
+    def __init__(self, server: Samba) -> None:
+        self._server, self._numbers = ldap3.Server(server.url, get_info=ldap3.NONE), itertools.count()
+        administrator = f"Administrator@{DOMAIN}"
+        self.admin = ldap3.Connection(self._server, administrator, PASSWORD, auto_bind=True, raise_exceptions=True)
+        self.config = {
+            "url": server.url, "certificate": server.certificate, "binddn": administrator, "bindpass": PASSWORD,
+            "userdn": USERS,
+        }  # fmt: skip
+
+    def add_user(self, *groups: str) -> str:
+        """Create a user with the sAMAccountName NAME and the principal name NAME.upn@DOMAIN. Return NAME."""
+        name = f"user{next(self._numbers)}"
+        attributes = {
+            "sAMAccountName": name, "userPrincipalName": f"{name}.upn@{DOMAIN}", "userAccountControl": "512",
+            "unicodePwd": f'"{PASSWORD}"'.encode("utf-16-le"),
+        }  # fmt: skip
+        self.admin.add(dn_of(name), "user", attributes)
+        for group in groups:
+            self.change(group, ldap3.MODIFY_ADD, "member", dn_of(name))
+        return name
+
+    def add_group(self, *members: str) -> str:
+        name = f"group{next(self._numbers)}"
+        self.admin.add(dn_of(name), "group", {"member": [dn_of(member) for member in members]} if members else None)
+        return name
+
+    def change(self, name: str, operation: str, attribute: str, value: str) -> None:
+        self.admin.modify(dn_of(name), {attribute: [(operation, [value])]})
+
+    def binds(self, name: str, password: str) -> bool:
+        connection = ldap3.Connection(self._server, dn_of(name), password)
+        try:
+            return bool(connection.bind())
+        finally:
+            connection.unbind()
+
+    async def engine(self, **settings: str) -> MountedRig:
+        return await MountedRig(LdapEngine()).begin({"config": {**self.config, "schema": "ad", **settings}})
+
+    async def method(self, **settings: Any) -> CoreNode:
+        node = await CoreNode(methods=[LdapMethod()]).bootstrap()
+        await node.ask("update", "sys/auth/ldap", {"type": "ldap"})
+        await node.ask("update", "auth/ldap/config", {**self.config, "userattr": "sAMAccountName", **settings})
+        return node
+
+
+@pytest.fixture(scope="module")
+def domain(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Domain]:
+    with samba(tmp_path_factory.mktemp("samba")) as server:
+        domain = Domain(server)
+        yield domain
+        domain.admin.unbind()
+
+
+def dn_of(name: str) -> str:
+    return f"CN={name},{USERS}"
+
+
+async def login(node: CoreNode, name: str) -> dict[str, Any]:
+    return await node.auth(f"auth/ldap/login/{name}", {"password": PASSWORD}, token="")
+
+
+async def test_an_account_that_has_already_left_its_group_is_revoked(domain: Domain) -> None:
+    rig, group, entry = await domain.engine(), domain.add_group(), dn_of("{{.Username}}")
+    membership = f"dn: {dn_of(group)}\nchangetype: modify\nadd: member\nmember: {entry}\n-\n"
+    account = (
+        f"dn: {entry}\nobjectClass: user\nsAMAccountName: {{{{.Username}}}}\nuserAccountControl: 512\n"
+        'unicodePwd:: {{ printf "%q" .Password | utf16le | base64 }}\n'
+    )
+    role = {
+        "username_template": "v{{random 15}}",
+        "creation_ldif": f"{account}\n{membership}",
+        "deletion_ldif": f"{membership.replace('add:', 'delete:')}\ndn: {entry}\nchangetype: delete\n",
+    }
+    await rig.ask("update", "ldap/role/web", role)
+    lease = await rig.whole("read", "ldap/creds/web")
+    name, password = lease.data["username"], lease.data["password"]
+    assert domain.binds(name, password)
+    domain.change(group, ldap3.MODIFY_DELETE, "member", dn_of(name))
+    await rig.ask("update", "sys/leases/revoke", {"lease_id": lease.lease_id, "sync": True})
+    assert not domain.binds(name, password)
+    assert await rig.lease_records() == 0
+
+
+@pytest.mark.parametrize("binddn", ["{}", "{}.upn", f"{{}}.upn@{DOMAIN}", "EXAMPLE\\{}", dn_of("{}")])
+async def test_the_engine_binds_and_rotates_with_every_form_of_its_name(domain: Domain, binddn: str) -> None:
+    own, managed = domain.add_user("Domain Admins"), domain.add_user()
+    rig = await domain.engine(binddn=binddn.format(own), upndomain=DOMAIN, userattr="sAMAccountName")
+    await rig.ask("update", "ldap/rotate-root")
+    assert not domain.binds(own, PASSWORD)
+    await rig.ask("update", "ldap/static-role/app", {"username": managed, "rotation_period": "1h"})
+    assert domain.binds(managed, (await rig.ask("read", "ldap/static-cred/app"))["password"])
+
+
+async def test_a_library_finds_accounts_by_principal_name(domain: Domain) -> None:
+    rig, name = await domain.engine(upndomain=DOMAIN), domain.add_user()
+    with pytest.raises(FailedPrecondition, match="one account"):
+        await rig.ask("update", "ldap/library/team", {"service_account_names": f"{name}.upn,{name}.upn@{DOMAIN}"})
+    await rig.ask("update", "ldap/library/team", {"service_account_names": f"{name}.upn"})
+    assert not domain.binds(name, PASSWORD)
+    assert domain.binds(name, (await rig.ask("update", "ldap/library/team/check-out"))["password"])
+
+
+@pytest.mark.parametrize(
+    ("settings", "policies"),
+    [
+        ({"use_token_groups": True}, ["default", "inner", "outer", "primary"]),
+        ({"groupfilter": "(member:1.2.840.113556.1.4.1941:={{.UserDN}})"}, ["default", "inner", "outer"]),
+        ({"groupfilter": "(sAMAccountName={{.Username}})", "groupattr": "memberOf"}, ["default", "inner"]),
+    ],
+)
+async def test_groups_give_policies(domain: Domain, settings: dict[str, Any], policies: list[str]) -> None:
+    node, inner = await domain.method(groupdn=USERS, **settings), domain.add_group()
+    for group, policy in ((inner, "inner"), (domain.add_group(inner), "outer"), ("Domain Users", "primary")):
+        await node.ask("update", f"auth/ldap/groups/{group}", {"policies": policy})
+    name = domain.add_user(inner)
+    auth = await login(node, name)
+    assert auth["policies"] == policies
+    await node.auth("auth/token/renew-self", token=auth["client_token"])
+    domain.change(inner, ldap3.MODIFY_DELETE, "member", dn_of(name))
+    with pytest.raises(FailedPrecondition):
+        await node.auth("auth/token/renew-self", token=auth["client_token"])
+
+
+@pytest.mark.parametrize(("attribute", "value"), [("userAccountControl", "514"), ("accountExpires", str(12 * 10**16))])
+async def test_a_disabled_or_expired_account_does_not_renew(domain: Domain, attribute: str, value: str) -> None:
+    node, name = await domain.method(token_period="1h"), domain.add_user()
+    token = (await login(node, name))["client_token"]
+    await node.auth("auth/token/renew-self", token=token)
+    domain.change(name, ldap3.MODIFY_REPLACE, attribute, value)
+    with pytest.raises(FailedPrecondition):
+        await node.auth("auth/token/renew-self", token=token)
+
+
+@pytest.mark.parametrize(
+    ("settings", "alias"),
+    [
+        ({"userfilter": f"(|(sAMAccountName={{{{.Username}}}})(userPrincipalName={{{{.Username}}}}@{DOMAIN}))"}, "{}"),
+        ({"upndomain": DOMAIN, "binddn": "", "bindpass": ""}, "{}"),
+        ({"upndomain": DOMAIN, "binddn": "", "bindpass": "", "userattr": "cn"}, "{}.upn"),
+        ({"upndomain": DOMAIN, "enable_samaccountname_login": True, "userattr": "cn"}, "{}.upn"),
+    ],
+)
+async def test_both_names_of_an_account_are_one_entity(domain: Domain, settings: dict[str, Any], alias: str) -> None:
+    node, name = await domain.method(**settings), domain.add_user()
+    entity = f"identity/entity/id/{(await login(node, name.upper()))['entity_id']}"
+    assert [entry["name"] for entry in (await node.ask("read", entity))["aliases"]] == [alias.format(name)]
+    assert entity.endswith((await login(node, f"{name}.upn"))["entity_id"])
+    await node.ask("update", entity, {"disabled": True})
+    with pytest.raises((PermissionDenied, Unauthenticated)):
+        await login(node, f"{name}.upn")
