@@ -6,6 +6,8 @@ stored. An interrupted operation therefore leaves no orphaned resources.
 
 from __future__ import annotations
 
+import hashlib
+import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
@@ -26,15 +28,20 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import LATE_S, ActContext, Deadline, Threads, in_order
+from holdfast.core.plugin.acting import LATE_S, ActContext, Deadline, NothingDone, Threads, in_order
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers.due_index import due_at
+from holdfast.core.plugin.records import find
 from holdfast.engines.gcp import bindings
-from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient
+from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
 from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, project_of
 from holdfast.engines.gcp.records import (
+    DOOMED,
     KEY,
+    LAST_WRITE,
     ROLESETS,
+    SETTLED_S,
     STATIC,
     TOKEN,
     Account,
@@ -43,9 +50,14 @@ from holdfast.engines.gcp.records import (
     load_config,
     schedule_deletion,
 )
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 _TOKEN_KEY_LIFETIME = timedelta(days=3650)
+
+_PROPAGATING = (
+    "the new service account has not propagated within Google Cloud yet, which can take a minute or more: repeat the"
+    " request within nine minutes to continue with the same account"
+)
 
 _COMMON: Mapping[str, Field] = {
     "secret_type": Text("The type of secret: access_token or service_account_key.", choices=(TOKEN, KEY), default=None),
@@ -194,20 +206,20 @@ class Accounts(Folder[Account]):
             self._remove(ctx, view, account)
         return await super().delete(ctx, view)
 
-    def _remove(self, ctx: HandlerContext, view: StorageView, account: Account, **how: Any) -> None:
-        schedule_deletion(view, ctx.random_bytes(12).hex(), self._doomed(account, **how), ctx.now.timestamp())
+    def _remove(self, ctx: HandlerContext, view: StorageView, account: Account) -> None:
+        deletion = self._deletion(ctx, account, key_only=False)
+        schedule_deletion(view, ctx.random_bytes(12).hex(), deletion, ctx.now.timestamp())
 
-    def _doomed(self, account: Account, *, key_only: bool = False, beside: Account | None = None) -> PendingDeletion:
-        """Return the resources of an account to delete.
-
-        `beside` is the record that remains. If it refers to the same service account, its bindings are preserved.
-        """
-        key = fingerprint(account.private_key) if account.private_key else ""
-        if key_only:
-            return PendingDeletion(email=account.email, key=key)
-        same = beside is not None and beside.email == account.email
-        removed_bindings = bindings.subtract(account.bindings, beside.bindings) if beside and same else account.bindings
-        return PendingDeletion(email=account.email, key=key, bindings=removed_bindings, whole=self.path == ROLESETS)
+    def _deletion(self, ctx: HandlerContext, account: Account, *, key_only: bool) -> PendingDeletion:
+        """Return the resources of an account to delete. `cleanup.py` retains the bindings that are still in use."""
+        return PendingDeletion(
+            email=account.email,
+            key=fingerprint(account.private_key) if account.private_key else "",
+            key_id=account.private_key_id,
+            bindings="" if key_only else account.bindings,
+            whole=self.path == ROLESETS and not key_only,
+            search_until=ctx.now.timestamp() + SETTLED_S,
+        )
 
     async def _build_account(
         self, ctx: HandlerContext, view: StorageView, before: Account | None, after: Account, *, key_only: bool = False
@@ -215,23 +227,36 @@ class Accounts(Folder[Account]):
         """Create an account's resources, store its record, and schedule the deletion of the resources that they
         replace.
 
-        With `key_only`, only the key is replaced.
+        With `key_only`, only the key is replaced. If a roleset's new service account does not propagate in time, it is
+        retained for SETTLED_S, and the same request continues with it.
         """
-        auth = (await load_config(view)).api_context(ctx.now)
-        account_id = _account_id(ctx) if self.path == ROLESETS and not key_only else ""
-        if account_id:
-            after = msgspec.structs.replace(after, email=email_of(account_id, after.project))
+        auth, now = (await load_config(view)).api_context(ctx.now), ctx.now.timestamp()
+        needs_account, unfinished = self.path == ROLESETS and not key_only, _unfinished_name(ctx, after)
+        resumed = await _resume(view, unfinished, now) if needs_account else ""
+        account_id = _account_id(ctx) if needs_account and not resumed else ""
+        if needs_account:
+            after = msgspec.structs.replace(after, email=resumed or email_of(account_id, after.project))
         if after.secret_type == TOKEN:
             after = msgspec.structs.replace(after, private_key=await ctx.compute(self._new_key), private_key_id="")
         intent = ctx.random_bytes(12).hex()
-        deletion = self._doomed(after, key_only=key_only, beside=before)
-        due = schedule_deletion(view, intent, deletion, ctx.now.timestamp() + LATE_S)
-        key_id = ""
+        deletion = self._deletion(ctx, after, key_only=key_only)
+        deletion = msgspec.structs.replace(_without(deletion, before), writing_until=now + LATE_S)
+        due = schedule_deletion(view, intent, deletion, deletion.writing_until)
+        if self.path == STATIC:
+            view.put(LAST_WRITE, intent.encode())
+        key_id, is_propagating = "", False
 
         async def do(context: ActContext) -> None:
-            nonlocal key_id
+            nonlocal key_id, is_propagating
             roles = {} if key_only else bindings.read(after.bindings)
-            key_id = await self._threads(self._make, auth, after, account_id, roles, context.until)
+            try:
+                key_id = await self._threads(self._make, auth, after, account_id, roles, context.until)
+            except (NothingDone, UnknownAccount) as failure:
+                error = failure.error if isinstance(failure, NothingDone) else failure
+                if not needs_account or not isinstance(error, UnknownAccount):
+                    raise
+                is_propagating = True
+                raise NothingDone(Unavailable(_PROPAGATING)) from None  # so that `forget` runs
 
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
@@ -239,9 +264,15 @@ class Accounts(Folder[Account]):
             cancel_deletion(view, intent, due)
             self.save(ctx, view, msgspec.structs.replace(after, private_key_id=key_id))
             if before is not None:
-                self._remove(ctx, view, before, key_only=key_only, beside=after)
+                replaced = _without(self._deletion(ctx, before, key_only=key_only), after)
+                schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
 
         async def forget(view: StorageView) -> None:
+            if is_propagating or resumed:
+                if await view.get(f"{DOOMED}/{unfinished}") is not None:
+                    return  # another request's account is already retained, so this account is deleted
+                retained = msgspec.structs.replace(deletion, writing_until=now + SETTLED_S)
+                schedule_deletion(view, unfinished, retained, retained.writing_until)
             cancel_deletion(view, intent, due)
 
         return Response(act=Act(do=do, record=record, forget=forget))
@@ -261,6 +292,28 @@ class Accounts(Folder[Account]):
             steps.append(lambda: key_ids.append(self._google.add_key(api_context, account.email, public, until)))
         in_order(*steps)
         return key_ids[0] if key_ids else ""
+
+
+def _without(deletion: PendingDeletion, remaining: Account | None) -> PendingDeletion:
+    """Return a deletion without the bindings of the record that remains, if that has the same service account."""
+    if remaining is None or remaining.email != deletion.email:
+        return deletion
+    return msgspec.structs.replace(deletion, bindings=bindings.subtract(deletion.bindings, remaining.bindings))
+
+
+def _unfinished_name(ctx: HandlerContext, account: Account) -> str:
+    """Return the name of the scheduled deletion that retains a service account for a repetition of this request."""
+    request = json.dumps([ctx.fields["name"], account.project, account.bindings])
+    return f"unfinished-{hashlib.sha256(request.encode()).hexdigest()}"
+
+
+async def _resume(view: StorageView, name: str, now: float) -> str:
+    """Take over the service account that an earlier request left, and return its email address, or ""."""
+    deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
+    if deletion is None or deletion.writing_until < now + LATE_S:
+        return ""
+    cancel_deletion(view, name, due_at(deletion.writing_until, DOOMED, name))
+    return deletion.email
 
 
 def _account_id(ctx: HandlerContext) -> str:

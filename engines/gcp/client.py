@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
@@ -17,11 +17,11 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
 from holdfast.core.plugin.helpers.http_json import JsonResponse, RequestRejected, Server, quoted
 from holdfast.engines.gcp import bindings
-from holdfast.engines.gcp.keys import Credentials, fingerprint, grant, project_of
-from holdfast.proto.errors import Unavailable
+from holdfast.engines.gcp.keys import Credentials, certificate_fingerprint, grant, project_of
+from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 DEFAULT_SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 """The scope that the engine itself needs, and that tokens have by default."""
@@ -29,10 +29,21 @@ DEFAULT_SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 ENDPOINT = "https://{service}.googleapis.com"
 
 _NAME = "Google Cloud"
-_ATTEMPTS, _PAUSE_S = 5, 1.0
-"""The number of attempts and the delay between them. A new service account takes several seconds to propagate."""
+_CONFLICT_ATTEMPTS = 5
+_ATTEMPTS, _PAUSE_S = 11, 1.0
+"""How often a request about a new account or key is sent, and the delay in seconds between the attempts."""
 
 T = TypeVar("T")
+
+
+class UnknownAccount(FailedPrecondition):
+    """Google does not find a service account, which may mean that a new account has not propagated yet."""
+
+    def __init__(self, status: int) -> None:
+        super().__init__(
+            f"Google Cloud does not find the service account (HTTP status {status}): check that it exists; a new"
+            " account can take a minute or more to propagate"
+        )
 
 
 class ApiContext(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,7 +75,7 @@ class GoogleClient:
         self, credentials: Credentials, scopes: tuple[str, ...], now: datetime, until: Deadline
     ) -> Mapping[str, Any]:
         """Like `access_token`, but retry in case the key was just created and has not propagated yet."""
-        return _retry_until_propagated(until, partial(self.access_token, credentials, scopes, now, until))
+        return _retry_until_propagated(until, partial(self.access_token, credentials, scopes, now, until), (400, 404))
 
     def impersonated(
         self, api_context: ApiContext, email: str, scopes: tuple[str, ...], ttl_s: int, until: Deadline
@@ -75,14 +86,22 @@ class GoogleClient:
         response: Mapping[str, Any] = self._service(api_context, "iamcredentials", until)("POST", path, body).data
         return response
 
-    def make_account(self, api_context: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
+    def make_account(
+        self, api_context: ApiContext, project: str, account_id: str, display_name: str, until: Deadline
+    ) -> None:
         """Create a service account with the given id and display name."""
-        body = {"accountId": account_id, "serviceAccount": {"displayName": shown[:100]}}
+        body = {"accountId": account_id, "serviceAccount": {"displayName": display_name[:100]}}
         self._service(api_context, "iam", until)("POST", f"/v1/projects{quoted(project)}/serviceAccounts", body)
 
-    def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> None:
-        """Delete a service account and all its keys, if it exists."""
-        self._service(api_context, "iam", until)("DELETE", _account_path(email), taken=(404,))
+    def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> bool:
+        """Delete a service account and all its keys, and return whether it was found."""
+        return self._service(api_context, "iam", until)("DELETE", _account_path(email), taken=(404,)).status != 404
+
+    def client_id(self, api_context: ApiContext, email: str, until: Deadline) -> str:
+        """Return a service account's unique id, or its email address if the engine may not read the account."""
+        request = self._service(api_context, "iam", until)
+        response = request("GET", _account_path(email), taken=(403, 404))
+        return str(response.data["uniqueId"]) if response.status == 200 else email
 
     def bind(
         self, api_context: ApiContext, email: str, roles: bindings.Bindings, until: Deadline, *, given: bool = True
@@ -94,7 +113,10 @@ class GoogleClient:
             endpoint = bindings.policy_endpoint(resource)
             assert endpoint is not None, "see `bindings.read`"
             steps.append(partial(self._bind, api_context, endpoint, member, names, until, given))
-        in_order(*(partial(_retry_until_propagated, until, step) for step in steps))
+        if given:
+            in_order(*(partial(_retry_until_propagated, until, step) for step in steps))
+        else:
+            attempt_all(steps)
 
     def _bind(
         self,
@@ -106,37 +128,48 @@ class GoogleClient:
         given: bool,  # noqa: FBT001
     ) -> None:
         request = self._service(api_context, endpoint.service, until)
-        for _ in range(_ATTEMPTS):
+        for _ in range(_CONFLICT_ATTEMPTS):
             response = request(*endpoint.read, taken=() if given else (404,))
             policy = bindings.update_policy(response.data or {}, member, names, given=given)
             if policy is None or response.status == 404:
                 return
             method, path = endpoint.write
-            if (
-                request(method, path, {"policy": policy} if endpoint.wrapped else policy, taken=(409, 412)).status
-                == 200
-            ):
+            response = request(method, path, {"policy": policy} if endpoint.wrapped else policy, taken=(400, 409, 412))
+            if response.status == 200:
                 return
+            if response.status == 400:
+                raise NothingDone(_policy_error(response.data, member))
         raise NothingDone(Unavailable("the IAM policy of a resource keeps changing concurrently: retry"))
 
     def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         """Upload a public key to a service account and return the key id."""
         data = b64encode(certificate.public_bytes(Encoding.PEM)).decode()
         request = self._service(api_context, "iam", until)
-        added = _retry_until_propagated(
-            until, partial(request, "POST", f"{_account_path(email)}/keys:upload", {"publicKeyData": data})
-        )
-        return str(added.data["name"]).rpartition("/")[2]
 
-    def remove_key(self, api_context: ApiContext, email: str, public: str, until: Deadline) -> None:
-        """Delete the service account's key whose fingerprint is `public`, if it exists."""
-        request = self._service(api_context, "iam", until)
-        listing = request("GET", f"{_account_path(email)}/keys?keyTypes=USER_MANAGED", taken=(404,)).data or {}
+        def upload() -> JsonResponse:
+            response = request("POST", f"{_account_path(email)}/keys:upload", {"publicKeyData": data}, taken=(404,))
+            if response.status == 404:
+                raise NothingDone(UnknownAccount(404))
+            return response
+
+        return str(_retry_until_propagated(until, upload).data["name"]).rpartition("/")[2]
+
+    def remove_key(self, api_context: ApiContext, email: str, public: str, key_id: str, until: Deadline) -> bool:
+        """Delete a service account's key, and return whether it was found.
+
+        Without `key_id`, the key is looked for by its fingerprint `public` in the list of keys, which may be stale.
+        """
+        request, keys = self._service(api_context, "iam", until), f"{_account_path(email)}/keys"
+        if key_id:
+            return request("DELETE", keys + quoted(key_id), taken=(404,)).status != 404
+        found = False
+        listing = request("GET", f"{keys}?keyTypes=USER_MANAGED", taken=(404,)).data or {}
         for entry in listing.get("keys") or ():
-            path = f"{_account_path(email)}/keys{quoted(str(entry['name']).rpartition('/')[2])}"
-            key = request("GET", f"{path}?publicKeyType=TYPE_RAW_PUBLIC_KEY", taken=(404,)).data or {}
-            if key.get("publicKeyData") and fingerprint(b64decode(key["publicKeyData"]).decode()) == public:
-                request("DELETE", path, taken=(404,))
+            path = keys + quoted(str(entry["name"]).rpartition("/")[2])
+            key = request("GET", f"{path}?publicKeyType=TYPE_X509_PEM_FILE", taken=(404,)).data or {}
+            if certificate_fingerprint(b64decode(key.get("publicKeyData", ""))) == public:
+                found |= request("DELETE", path, taken=(404,)).status != 404
+        return found
 
     def _service(self, api_context: ApiContext, service: str, until: Deadline) -> Callable[..., JsonResponse]:
         """Return a function that sends requests to a service, authenticated with the engine's access token."""
@@ -154,13 +187,23 @@ def _account_path(email: str) -> str:
     return f"/v1/projects{quoted(project_of(email) or '-')}/serviceAccounts{quoted(email)}"
 
 
-def _retry_until_propagated(until: Deadline, ask: Callable[[], T]) -> T:
-    """Call `ask`, retrying on status 400 or 404, which may mean that a new account has not propagated yet."""
+def _policy_error(body: Any, member: str) -> FailedPrecondition:
+    """Classify status 400 of a policy write, which Google returns for an unknown account and for an invalid role."""
+    error = body.get("error") if isinstance(body, dict) else None
+    message = str(error.get("message", "")) if isinstance(error, dict) else ""
+    if not message or member.partition(":")[2] in message:
+        return UnknownAccount(400)
+    return FailedPrecondition("Google Cloud rejected the IAM policy (HTTP status 400): check the roles in bindings")
+
+
+def _retry_until_propagated(until: Deadline, send: Callable[[], T], statuses: Container[int] = ()) -> T:
+    """Call `send`, and retry while the deadline allows if it fails with UnknownAccount or one of the statuses."""
     for _ in range(_ATTEMPTS - 1):
         try:
-            return ask()
-        except RequestRejected as error:
-            if error.status not in (400, 404) or until.remaining_s() < 2 * _PAUSE_S:
+            return send()
+        except NothingDone as failure:
+            has_status = isinstance(failure, RequestRejected) and failure.status in statuses
+            if not (has_status or isinstance(failure.error, UnknownAccount)) or until.remaining_s() < 4 * _PAUSE_S:
                 raise
             time.sleep(_PAUSE_S)
-    return ask()
+    return send()

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
 from holdfast.core.plugin import Act, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.acting import ActContext, Deadline, Threads
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.records import find
+from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import GoogleClient
 from holdfast.engines.gcp.keys import (
     JSON_FILE,
@@ -19,7 +23,19 @@ from holdfast.engines.gcp.keys import (
     key_file,
     project_of,
 )
-from holdfast.engines.gcp.records import KEY, TOKEN, Account, Impersonated, load_config
+from holdfast.engines.gcp.records import (
+    KEY,
+    KEY_IDS,
+    ROLESETS,
+    SETTLED_S,
+    STATIC,
+    TOKEN,
+    Account,
+    Impersonated,
+    PendingDeletion,
+    load_config,
+    schedule_deletion,
+)
 from holdfast.proto.errors import FailedPrecondition
 
 KEY_PARAMETERS: Mapping[str, Field] = {
@@ -83,34 +99,67 @@ class CredentialIssuer:
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 
-        def made(until: Deadline) -> str:
-            public = certificate(private_key, ctx.now, expires)
+        public, key_id = fingerprint(private_key), ""
+
+        def upload(until: Deadline) -> str:
+            nonlocal key_id
+            client_id = self._google.client_id(auth, account.email, until) if kind == JSON_FILE else ""
+            uploaded = certificate(private_key, ctx.now, expires)
+            key_id = self._google.add_key(auth, account.email, uploaded, until)
             credentials = Credentials(
                 client_email=account.email,
                 private_key=private_key,
-                private_key_id=self._google.add_key(auth, account.email, public, until),
+                private_key_id=key_id,
                 token_uri=config.credentials.token_uri,
                 project_id=project_of(account.email) or config.credentials.project_id,
             )
-            return key_file(kind, credentials, public)
+            return key_file(kind, credentials, client_id, uploaded)
 
         async def do(context: ActContext) -> Mapping[str, Any]:
-            return {"private_key_data": await self._threads(made, context.until)}
+            return {"private_key_data": await self._threads(upload, context.until)}
+
+        async def record(view: StorageView) -> None:
+            view.put(f"{KEY_IDS}/{public}", key_id.encode())
 
         return Response(
             data={"key_algorithm": "KEY_ALG_RSA_2048", "key_type": kind},
             lease=NewLease(
                 ttl_s=ctx.data["ttl"] or config.ttl,
                 max_ttl_s=config.max_ttl,
-                private={"email": account.email, "public": fingerprint(private_key)},
+                private={"email": account.email, "public": public, "bindings": _digest(account.bindings)},
             ),
-            act=Act(do=do),
+            act=Act(do=do, record=record),
         )
 
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Apply the configured TTLs. Raises RenewalRejected if the key's account was deleted or has other bindings."""
+        folder, name, *_ = context.path.split("/")  # key/NAME, roleset/NAME/key or static-account/NAME/key
+        account = await find(view, f"{STATIC if folder == STATIC else ROLESETS}/{name}", Account)
+        if account is None or account.email != context.private["email"]:
+            raise RenewalRejected(
+                "the lease cannot be renewed because its roleset or static account has been deleted or replaced"
+            )
+        if context.private.get("bindings") not in (None, _digest(account.bindings)):
+            raise RenewalRejected("the lease cannot be renewed because its account's bindings have changed")
+        config = await load_config(view)
+        return limit_renewal(context, config.ttl, config.max_ttl)
+
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Delete the lease's key, if it exists."""
-        private, auth = context.private, (await load_config(view)).api_context(context.now)
-        await self._threads.undo(self._google.remove_key, auth, private["email"], private["public"])
+        """Delete the lease's key. A new key that Google does not find yet is scheduled for deletion."""
+        email, public = context.private["email"], context.private["public"]
+        auth = (await load_config(view)).api_context(context.now)
+        key_id = (await view.get(f"{KEY_IDS}/{public}") or b"").decode()
+        found = await self._threads.undo(self._google.remove_key, auth, email, public, key_id)
+        view.delete(f"{KEY_IDS}/{public}")
+        now, settled = context.now.timestamp(), context.issued.timestamp() + SETTLED_S
+        if not found and now < settled:
+            deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=settled)
+            schedule_deletion(view, f"key-{public}", deletion, now)
+
+
+def _digest(bindings_text: str) -> str:
+    roles = sorted({(resource, role) for resource, names in bindings.read(bindings_text).items() for role in names})
+    return hashlib.sha256(json.dumps(roles).encode()).hexdigest()
 
 
 def _token(ctx: HandlerContext, token: str, ttl_s: int) -> Mapping[str, Any]:

@@ -16,6 +16,7 @@ from holdfast.core.plugin import (
     Duration,
     Field,
     HandlerContext,
+    NewLease,
     Operation,
     OperationSpec,
     PathSpec,
@@ -24,16 +25,16 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import ACT_S, LATE_S, ActContext, Deadline, Threads
+from holdfast.core.plugin.acting import LATE_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
-from holdfast.core.plugin.helpers.due_index import do_first_due, succeeds
+from holdfast.core.plugin.helpers.due_index import do_first_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.accounts import Accounts
+from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import CredentialIssuer
 from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
@@ -43,6 +44,7 @@ from holdfast.engines.gcp.records import (
     IMPERSONATED,
     PROPAGATION_S,
     ROLESETS,
+    SETTLED_S,
     STATIC,
     Config,
     Impersonated,
@@ -87,6 +89,7 @@ class GcpEngine:
         self._new_key = make_key
         self._threads = Threads("gcp")
         self._secrets = CredentialIssuer(self._google, self._threads, make_key)
+        self._cleanup = Cleanup(self._google, self._threads)
         self._accounts = [
             Accounts(folder, self._google, self._threads, self._secrets, make_key) for folder in (ROLESETS, STATIC)
         ]
@@ -173,7 +176,12 @@ class GcpEngine:
         auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key)
         email = config.credentials.client_email
         intent, before = ctx.random_bytes(12).hex(), ctx.random_bytes(12).hex()
-        due = schedule_deletion(view, intent, PendingDeletion(email=email, key=fingerprint(private_key)), now + LATE_S)
+        due = schedule_deletion(
+            view,
+            intent,
+            PendingDeletion(email=email, key=fingerprint(private_key), search_until=now + SETTLED_S),
+            now + LATE_S,
+        )
         key_id = ""
 
         async def do(context: ActContext) -> None:
@@ -192,7 +200,10 @@ class GcpEngine:
             )
             cancel_deletion(view, intent, due)
             schedule_deletion(
-                view, before, PendingDeletion(email=email, key=fingerprint(old.private_key)), now + 2 * PROPAGATION_S
+                view,
+                before,
+                PendingDeletion(email=email, key=fingerprint(old.private_key), search_until=now + SETTLED_S),
+                now + 2 * PROPAGATION_S,
             )
 
         async def forget(view: StorageView) -> None:
@@ -226,30 +237,14 @@ class GcpEngine:
 
     # --- revocation and cleanup
 
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Check the account of the lease's key again, and apply the configured TTLs."""
+        return await self._secrets.renew(context, view)
+
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the lease's service account key."""
         await self._secrets.revoke(context, view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next scheduled deletion that is due."""
-        return await do_first_due(context, view, {DOOMED: self._remove_doomed})
-
-    async def _remove_doomed(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
-        if deletion is None:
-            return
-
-        async def remove() -> None:
-            auth = (await load_config(view)).api_context(context.now)
-            await self._threads(self._remove, auth, deletion, Deadline(ACT_S / 2))
-
-        if await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):
-            view.delete(f"{DOOMED}/{name}")
-
-    def _remove(self, api_context: ApiContext, doomed: PendingDeletion, until: Deadline) -> None:
-        if doomed.key and not doomed.whole:
-            self._google.remove_key(api_context, doomed.email, doomed.key, until)
-        if doomed.whole:
-            self._google.remove_account(api_context, doomed.email, until)
-        if doomed.bindings:
-            self._google.bind(api_context, doomed.email, bindings.read(doomed.bindings), until, given=False)
+        return await do_first_due(context, view, {DOOMED: self._cleanup.run_step})

@@ -11,6 +11,7 @@ import hashlib
 import json
 from datetime import datetime, timedelta
 from typing import Any
+from urllib.parse import quote
 
 import jwt
 import msgspec
@@ -91,6 +92,15 @@ def fingerprint(pem: str) -> str:
     return hashlib.sha256(public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
 
 
+def certificate_fingerprint(pem: bytes) -> str:
+    """Return the fingerprint of a PEM certificate's key, or "" if it cannot be parsed and so was not uploaded here."""
+    try:
+        public = x509.load_pem_x509_certificate(pem).public_key()
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+        return ""
+    return fingerprint(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode())
+
+
 def certificate(private_key: str, now: datetime, ends: datetime) -> x509.Certificate:
     """Build the self-signed certificate to upload. The key expires with it, even if it is never revoked."""
     key = _load_private_key(private_key)
@@ -122,13 +132,21 @@ def project_of(email: str) -> str:
     return f"{domain}:{project}" if domain else project
 
 
-def key_file(kind: str, credentials: Credentials, made: x509.Certificate) -> str:
+def key_file(kind: str, credentials: Credentials, client_id: str, uploaded: x509.Certificate) -> str:
     """Return the base64-encoded key file for the client, as JSON or PKCS #12."""
     if kind == PKCS12_FILE:
         key = _load_private_key(credentials.private_key)
         encryption = BestAvailableEncryption(_PKCS12_PASSWORD)
-        return base64.b64encode(serialize_key_and_certificates(b"privatekey", key, made, None, encryption)).decode()
-    document = {"type": "service_account", **msgspec.to_builtins(credentials), "universe_domain": "googleapis.com"}
+        return base64.b64encode(serialize_key_and_certificates(b"privatekey", key, uploaded, None, encryption)).decode()
+    document = {
+        "type": "service_account",
+        **msgspec.to_builtins(credentials),
+        "client_id": client_id,
+        "auth_uri": "https://accounts.google.com/o/oauth2/auth",
+        "auth_provider_x509_cert_url": "https://www.googleapis.com/oauth2/v1/certs",
+        "client_x509_cert_url": f"https://www.googleapis.com/robot/v1/metadata/x509/{quote(credentials.client_email)}",
+        "universe_domain": "googleapis.com",
+    }
     return base64.b64encode(json.dumps(document, indent=2).encode()).decode()
 
 

@@ -5,6 +5,8 @@ roleset/<name>                a service account that the engine created (`Accoun
 static-account/<name>         an existing service account (`Account`)
 impersonated-account/<name>   a service account that the engine impersonates (`Impersonated`)
 doomed/<id>                   resources scheduled for deletion (`PendingDeletion`)
+key-id/<fingerprint>          the id of a leased key
+last-write                    a random value that changes when a write of a static account begins
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
 
@@ -29,10 +31,16 @@ CONFIG, ROLESETS, STATIC, IMPERSONATED, DOOMED = (
     "doomed",
 )
 
+KEY_IDS, LAST_WRITE = "key-id", "last-write"
+
 TOKEN, KEY = "access_token", "service_account_key"
 
 PROPAGATION_S = 60
 """The time allowed for a new key to propagate within Google Cloud, in seconds."""
+
+SETTLED_S = 600
+"""The age in seconds after which a resource that Google does not find is assumed not to exist. Google documents
+propagation delays of a minute or more."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
@@ -82,13 +90,21 @@ class Impersonated(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PendingDeletion(msgspec.Struct, frozen=True, kw_only=True):
-    """A scheduled deletion of an account's `bindings`, its key with the fingerprint `key`, or the `whole` account."""
+    """A scheduled deletion of an account's `bindings`, its key with the fingerprint `key`, or the `whole` account.
+
+    key_id: the id of that key, if the upload returned one.
+    search_until: the Unix time until which the deletion is repeated if the key or account is not found.
+    writing_until: the Unix time until which a write may still store these resources and cancel the deletion.
+    """
 
     format: int = 1
     email: str
     bindings: str = ""
     key: str = ""
     whole: bool = False
+    key_id: str = ""
+    search_until: float = 0
+    writing_until: float = 0
 
 
 def schedule_deletion(view: StorageView, name: str, doomed: PendingDeletion, at: float) -> str:

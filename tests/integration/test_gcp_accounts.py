@@ -1,5 +1,6 @@
 """The GCP engine with a small Google Cloud on loopback, written from Google's discovery documents."""
 
+import asyncio
 import base64
 import json
 from collections.abc import Iterator
@@ -7,14 +8,13 @@ from typing import Any
 
 import pytest
 from support.gcp_samples import BINDINGS, ENGINE
-from support.google_cloud import GoogleCloud, google_cloud
+from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
 from support.interrupted import nothing_is_left
 from support.mounted_rig import MountedRig
 
-from holdfast.core.plugin.acting import LATE_S
-from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.gcp import GcpEngine, credential_issuer
 from holdfast.engines.gcp import client as google
-from holdfast.engines.gcp.records import PROPAGATION_S
+from holdfast.engines.gcp.records import PROPAGATION_S, SETTLED_S
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 APP = "app@shop.iam.gserviceaccount.com"
@@ -108,14 +108,117 @@ async def test_the_engines_own_key_is_changed_when_google_knows_the_other(cloud:
 async def test_an_account_that_is_made_halfway_is_removed(cloud: GoogleCloud) -> None:
     rig, before = await started(cloud), cloud.everything()
     cloud.slow_to_know = 10_000
-    with pytest.raises(FailedPrecondition, match="HTTP status 400"):
+    with pytest.raises(Unavailable, match="not propagated"):
         await rig.ask("update", "gcp/roleset/ci", ROLESET)
-    rig.advance(LATE_S + 10)
+    with pytest.raises(FailedPrecondition, match="check the roles"):
+        await rig.ask("update", "gcp/roleset/ci", {**ROLESET, "bindings": BINDINGS.replace("viewer", "mistyped")})
+    rig.advance(SETTLED_S + 10)
     await rig.work()
     assert cloud.everything()["accounts"] == before["accounts"]
     await rig.ask("update", "gcp/config", {**cloud.config(), "endpoint": "http://127.0.0.1:1/{service}"})
     with pytest.raises(Unavailable, match="cannot be reached"):
         await rig.ask("update", "gcp/roleset/ci", ROLESET)
+
+
+STATIC = {"service_account_email": APP, "secret_type": "service_account_key", "bindings": BINDINGS}
+GRANTED = [{"role": "roles/viewer", "members": [f"serviceAccount:{APP}"]}]
+
+
+async def work_for(rig: MountedRig, minutes: int) -> None:
+    for _ in range(minutes):
+        rig.advance(70)
+        await rig.work()
+
+
+async def test_a_key_file_has_the_fields_that_googles_libraries_require(cloud: GoogleCloud) -> None:
+    rig = await started(cloud, **{"static-account/app": STATIC})
+    key_file = json.loads(base64.b64decode((await rig.ask("read", "gcp/static-account/app/key"))["private_key_data"]))
+    assert key_file["client_id"] == UNIQUE_ID
+
+
+async def test_a_repeated_write_continues_with_an_account_that_propagates_slowly(cloud: GoogleCloud) -> None:
+    rig, cloud.slow_to_know = await started(cloud), 2 * google._ATTEMPTS
+    for _ in range(2):
+        with pytest.raises(Unavailable, match="not propagated"):
+            await rig.ask("update", "gcp/roleset/ci", ROLESET)
+        await work_for(rig, 2)
+    await rig.ask("update", "gcp/roleset/ci", ROLESET)
+    [email] = cloud.accounts.keys() - {ENGINE, APP}
+    await work_for(rig, 10)
+    assert cloud.who((await rig.ask("read", "gcp/roleset/ci/token"))["token"]) == email
+
+
+@pytest.mark.parametrize("response_lost", [False, True])
+async def test_a_key_that_has_not_propagated_is_deleted_later(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, response_lost: bool
+) -> None:
+    rig = await started(cloud, **{"static-account/app": STATIC})
+    if response_lost:
+        monkeypatch.setattr(credential_issuer, "key_file", lambda *_: 1 / 0)
+        with pytest.raises(Unavailable):
+            await rig.ask("read", "gcp/static-account/app/key")
+    else:
+        lease_id = (await rig.whole("read", "gcp/static-account/app/key")).lease_id
+        await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": False})
+    cloud.stale_keys = 4
+    await rig.keep()
+    assert len(cloud.accounts[APP]) == 1
+    await work_for(rig, 4)
+    assert cloud.accounts[APP] == {}
+
+
+async def test_a_cleanup_does_not_revoke_the_roles_of_a_stored_account(cloud: GoogleCloud) -> None:
+    rig = await started(cloud, **{"static-account/app": STATIC})
+    await rig.ask("delete", "gcp/static-account/app")
+    await rig.ask("update", "gcp/static-account/other", STATIC)
+    await work_for(rig, 2)
+    assert cloud.policies["shop"]["bindings"] == GRANTED
+    await rig.ask("delete", "gcp/static-account/other")
+    await work_for(rig, 1)
+    assert cloud.policies["shop"]["bindings"] == []
+
+
+@pytest.mark.parametrize("overlapped", ["cleanup", "write"])
+async def test_a_cleanup_that_overlaps_with_a_write_leaves_the_roles(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, overlapped: str
+) -> None:
+    rig, loop, bind = (
+        await started(cloud, **{"static-account/app": STATIC}),
+        asyncio.get_running_loop(),
+        google.GoogleClient.bind,
+    )
+    await rig.ask("delete", "gcp/static-account/app")
+    rig.advance(20)
+    outer, inner = rig.work(), rig.ask("update", "gcp/static-account/app", STATIC)
+    if overlapped == "write":
+        outer, inner = inner, outer
+
+    def bind_with_overlap(*args: Any, **options: Any) -> None:
+        monkeypatch.setattr(google.GoogleClient, "bind", bind)
+        if overlapped == "write":
+            bind(*args, **options)
+        asyncio.run_coroutine_threadsafe(inner, loop).result()
+        if overlapped == "cleanup":
+            bind(*args, **options)
+
+    monkeypatch.setattr(google.GoogleClient, "bind", bind_with_overlap)
+    await outer
+    await work_for(rig, 2)
+    assert cloud.policies["shop"]["bindings"] == GRANTED
+
+
+@pytest.mark.parametrize("path", ["static-account/app", "roleset/app"])
+async def test_a_renewal_checks_the_account_and_the_maximum_ttl_again(cloud: GoogleCloud, path: str) -> None:
+    rig = await started(cloud, **{path: KEYS if path.startswith("roleset") else STATIC})
+    renewal = {"lease_id": (await rig.whole("read", f"gcp/{path}/key")).lease_id, "increment": "2h"}
+    await rig.ask("update", "gcp/config", {"max_ttl": "10m"})
+    assert 590 < (await rig.whole("update", "sys/leases/renew", renewal)).lease_duration_s <= 600
+    await rig.ask("update", f"gcp/{path}", {"bindings": BINDINGS.replace("viewer", "editor")})
+    with pytest.raises(FailedPrecondition, match="cannot be renewed"):
+        await rig.ask("update", "sys/leases/renew", renewal)
+    await rig.ask("delete", f"gcp/{path}")
+    with pytest.raises(FailedPrecondition, match="deleted"):
+        await rig.ask("update", "sys/leases/renew", renewal)
 
 
 @pytest.mark.slow

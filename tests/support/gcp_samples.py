@@ -36,11 +36,16 @@ class FakeGoogle(GoogleClient):
     ) -> Mapping[str, Any]:
         return {"accessToken": f"of {email}"}
 
-    def make_account(self, api_context: ApiContext, project: str, account_id: str, shown: str, until: Deadline) -> None:
+    def make_account(
+        self, api_context: ApiContext, project: str, account_id: str, display_name: str, until: Deadline
+    ) -> None:
         self.accounts[f"{account_id}@{project}.iam.gserviceaccount.com"] = set()
 
-    def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> None:
-        self.accounts.pop(email, None)
+    def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> bool:
+        return self.accounts.pop(email, None) is not None
+
+    def client_id(self, api_context: ApiContext, email: str, until: Deadline) -> str:
+        return "1234"
 
     def bind(
         self, api_context: ApiContext, email: str, roles: Bindings, until: Deadline, *, given: bool = True
@@ -54,8 +59,10 @@ class FakeGoogle(GoogleClient):
         self.accounts[email].add(fingerprint(public))
         return fingerprint(public)[:40]
 
-    def remove_key(self, api_context: ApiContext, email: str, public: str, until: Deadline) -> None:
+    def remove_key(self, api_context: ApiContext, email: str, public: str, key_id: str, until: Deadline) -> bool:
+        found = public in self.accounts.get(email, ())
         self.accounts.get(email, set()).discard(public)
+        return found
 
 
 FAKE = FakeGoogle()

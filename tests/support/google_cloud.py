@@ -3,7 +3,8 @@
 There is none of Google's to run. The paths, methods and members are those of its discovery documents (iam v1,
 iamcredentials v1, cloudresourcemanager v3); signatures are checked as Google does. `slow_to_know`: how many requests
 about an account are refused after its making, as it takes Google some seconds to know it everywhere. `slow_keys`: how
-many of the next tokens are refused, as those are that a new key signs for.
+many of the next tokens are refused, as those are that a new key signs for. `stale_keys`: how many of
+the next requests that list or delete keys do not find any.
 """
 
 import base64
@@ -14,6 +15,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -22,6 +24,10 @@ import jwt
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from support.gcp_samples import ENGINE, credentials, one_key
+
+from holdfast.engines.gcp.keys import certificate
+
+UNIQUE_ID = "100000000000000000001"
 
 _ACCOUNT = re.compile(r"/iam/v1/projects/([^/]+)/serviceAccounts/([^/:]+)(?:/keys(?:/([^/:]+))?)?(:upload)?")
 
@@ -51,6 +57,8 @@ class GoogleCloud:
     tokens: dict[str, str] = field(default_factory=dict)
     slow_to_know: int = 0
     slow_keys: int = 0
+    stale_keys: int = 0
+    certificates: dict[str, str] = field(default_factory=dict)
     unknown: dict[str, int] = field(default_factory=dict)
     lock: threading.RLock = field(default_factory=threading.RLock)
 
@@ -136,6 +144,8 @@ class GoogleCloud:
         wanted = body["policy"]
         if wanted.get("etag") != policy["etag"]:
             return 409, {"error": {"status": "ABORTED"}}
+        if any(binding["role"] == "roles/mistyped" for binding in wanted["bindings"]):
+            return 400, {"error": {"message": "Role roles/mistyped is not supported for this resource."}}
         members = [who for one in wanted["bindings"] for who in one["members"]]
         before = [who for one in policy["bindings"] for who in one["members"]]
         for email in {who.removeprefix("serviceAccount:") for who in members if who not in before}:
@@ -153,18 +163,22 @@ class GoogleCloud:
             return 404, {"error": {"status": "NOT_FOUND"}}
         keys = self.accounts[email]
         if upload:
-            certificate = x509.load_pem_x509_certificate(base64.b64decode(body["publicKeyData"]))
+            uploaded = x509.load_pem_x509_certificate(base64.b64decode(body["publicKeyData"]))
             if len(keys) >= 10:
                 return 400, {"error": {"status": "FAILED_PRECONDITION"}}
             made = secrets.token_hex(20)
-            keys[made] = _public(certificate.public_key())
+            keys[made], self.certificates[made] = _public(uploaded.public_key()), body["publicKeyData"]
             return 200, {"name": f"{name}/keys/{made}", "keyOrigin": "USER_PROVIDED"}
+        if "/keys" not in found[0] and method == "GET":
+            return 200, {"name": name, "email": email, "uniqueId": UNIQUE_ID}
         if "/keys" not in found[0]:
             del self.accounts[email]
             member = f"serviceAccount:{email}"
             for one in (one for policy in self.policies.values() for one in policy["bindings"]):
                 one["members"] = [f"deleted:{who}?uid=1234" if who == member else who for who in one["members"]]
             return 200, {}
+        if self.stale_keys:
+            self.stale_keys, keys = self.stale_keys - 1, {}
         if key_id is None:
             assert query == {"keyTypes": ["USER_MANAGED"]}
             return 200, {"keys": [{"name": f"{name}/keys/{one}"} for one in keys]}
@@ -173,8 +187,9 @@ class GoogleCloud:
         if method == "DELETE":
             del keys[key_id]
             return 200, {}
-        shown = query == {"publicKeyType": ["TYPE_RAW_PUBLIC_KEY"]}
-        data = {"publicKeyData": base64.b64encode(keys[key_id].encode()).decode()} if shown else {}
+        data = (
+            {"publicKeyData": self.certificates[key_id]} if query == {"publicKeyType": ["TYPE_X509_PEM_FILE"]} else {}
+        )
         return 200, {"name": f"{name}/keys/{key_id}", **data}
 
 
@@ -184,6 +199,8 @@ def google_cloud() -> Iterator[GoogleCloud]:
     cloud = GoogleCloud(
         accounts={ENGINE: {"first": _public(load_pem_private_key(one_key().encode(), None).public_key())}}
     )
+    now = datetime.now(UTC)
+    cloud.certificates["first"] = base64.b64encode(certificate(one_key(), now, now).public_bytes(Encoding.PEM)).decode()
 
     class Handler(BaseHTTPRequestHandler):
         def _serve(self) -> None:

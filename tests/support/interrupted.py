@@ -18,6 +18,7 @@ from support.mounted_rig import MountedRig
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.pipeline import side_effects as acting
+from holdfast.core.pipeline.deadline import TIMEOUT_S_MAX
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S, Deadline
 from holdfast.proto.errors import HoldfastError, Unavailable
@@ -30,8 +31,8 @@ class Cut(Deadline):
 
     __slots__ = ("_asked", "_step", "stands", "woken")
 
-    def __init__(self, timeout_s: float, step: int) -> None:
-        super().__init__(timeout_s)
+    def __init__(self, step: int) -> None:
+        super().__init__(TIMEOUT_S_MAX)
         self._asked, self._step = 0, step
         self.stands, self.woken = threading.Event(), threading.Event()
 
@@ -40,7 +41,7 @@ class Cut(Deadline):
         if self._asked == self._step:
             self.stands.set()
             assert self.woken.wait(60), "nobody wakes it"
-            return 1.0
+            return TIMEOUT_S_MAX  # a client that gave up early would leave a slow server to act after the last cleanup
         if self._asked > self._step:
             raise Unavailable("the time is over")
         return super().remaining_s()
@@ -63,7 +64,7 @@ async def nothing_is_left(
     for step in range(2, STEPS_MAX):  # the first question is the core's own
         monkeypatch.setattr(acting, "Deadline", Deadline)
         rig, cuts = await MountedRig(engine(), CrashingConsensus()).begin(written), list[Cut]()
-        monkeypatch.setattr(acting, "Deadline", lambda s, n=step, cuts=cuts: cuts.append(Cut(s, n)) or cuts[-1])
+        monkeypatch.setattr(acting, "Deadline", lambda _, n=step, cuts=cuts: cuts.append(Cut(n)) or cuts[-1])
         asked = asyncio.create_task(_asked(rig, ask))
         while not asked.done() and not (cuts and cuts[0].stands.is_set()):  # noqa: ASYNC110  (a thread sets it)
             await asyncio.sleep(0.002)
