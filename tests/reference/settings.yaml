@@ -26,11 +26,11 @@ seal.providers.NAME(transit).ca_file: The CA of the transit server. Defaults to 
 seal.providers.NAME(transit).address: The address to which the token may be sent, regardless of the provider's replicated parameters.
 seal.providers.NAME(awskms).profile: The profile in AWS's shared configuration files. Credentials come from AWS's default chain.
 seal.providers.NAME(azurekeyvault).tenant_id: The tenant of the Azure application.
-seal.providers.NAME(azurekeyvault).client_id: The ID of the Azure application. Without it, Azure's default credential chain is used.
+seal.providers.NAME(azurekeyvault).client_id: The ID of the Azure application or, without tenant_id and secret_file, of a user-assigned managed identity. Without it, Azure's default credential chain is used.
 seal.providers.NAME(azurekeyvault).secret_file: A file whose first line is the application's client secret.
 seal.providers.NAME(azurekeyvault).authority: The login authority, if it is not Microsoft's.
 seal.providers.NAME(azurekeyvault).ca_file: The CA to trust for Azure. Defaults to the system's CAs.
-seal.providers.NAME(gcpckms).credentials_file: The key file of a service account. Without it, Google's default credential chain is used.
+seal.providers.NAME(gcpckms).credentials_file: A service account key, a workload identity federation configuration, or impersonated or user credentials. Without it, Google's default credential chain is used.
 seal.providers.NAME(pkcs11).module: The path of the vendor's PKCS#11 library.
 seal.providers.NAME(pkcs11).pin_file: A file whose first line is the PIN. Set either this or `pin_env`.
 seal.providers.NAME(pkcs11).pin_env: The name of an environment variable that holds the PIN.

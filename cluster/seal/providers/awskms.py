@@ -90,7 +90,7 @@ class AwsKmsProvider:
                 Health.MISCONFIGURED,
                 "this node has no AWS credentials: check the AWS credential chain (environment, shared files, role)",
             ) from None
-        except (exceptions.HTTPClientError, exceptions.SSLError) as error:
+        except (exceptions.HTTPClientError, exceptions.ConnectionError) as error:
             problem = f"KMS cannot be reached ({describe_failure(error)}); check the network and the endpoint"
             raise ProviderError(Health.UNREACHABLE, problem) from None
         except exceptions.BotoCoreError as error:

@@ -103,6 +103,8 @@ class AzureKeyVaultProvider:
         credentials = self._credentials
         if not credentials.client_id:
             return identity.DefaultAzureCredential(exclude_interactive_browser_credential=True, **options)
+        if not credentials.secret_file:
+            return identity.ManagedIdentityCredential(client_id=credentials.client_id, **options)
         try:
             secret = read_secret(file=credentials.secret_file)
         except ValueError as error:

@@ -44,8 +44,9 @@ class AwsKmsCredentials(_Entry, frozen=True, kw_only=True, tag="awskms"):
 class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyvault"):
     """Credentials for Azure Key Vault.
 
-    tenant_id, client_id, secret_file: an application, with its secret on the file's first line. Without `client_id`,
-        Azure's default chain is used (environment, workload and managed identity, Azure CLI).
+    tenant_id, client_id, secret_file: an application, with its secret on the file's first line. `client_id` alone
+        names a user-assigned managed identity. Without `client_id`, Azure's default chain is used (environment,
+        workload and managed identity, Azure CLI).
     authority: a login endpoint other than Microsoft's.
     ca_file: CA certificates in PEM; defaults to the system trust store.
     """
@@ -58,7 +59,7 @@ class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyv
 
 
 class GcpCkmsCredentials(_Entry, frozen=True, kw_only=True, tag="gcpckms"):
-    """Credentials for Cloud KMS: a service account key file, or else Application Default Credentials."""
+    """Credentials for Cloud KMS: a Google credentials file, or else Application Default Credentials."""
 
     credentials_file: str = ""
 
@@ -108,8 +109,10 @@ def problems(credentials: Credentials) -> list[tuple[str, str]]:
         errors.append(("pin_file", "set exactly one of pin_file and pin_env"))
     if isinstance(credentials, AzureKeyVaultCredentials):
         fields = (credentials.tenant_id, credentials.client_id, credentials.secret_file)
-        if any(fields) and not all(fields):
-            errors.append(("client_id", "tenant_id, client_id and secret_file must be set together"))
+        if (credentials.tenant_id or credentials.secret_file) and not all(fields):
+            errors.append(
+                ("client_id", "set tenant_id, client_id and secret_file, or client_id alone for a managed identity")
+            )
     for name in ("address", "authority"):
         if address := getattr(credentials, name, ""):
             try:

@@ -5,6 +5,8 @@ The binding is the additional authenticated data. The ciphertext identifies its 
 
 from __future__ import annotations
 
+import importlib
+import json
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -28,6 +30,16 @@ _HEALTH = {
     "NOT_FOUND": Health.MISCONFIGURED,
     "INVALID_ARGUMENT": Health.MISCONFIGURED,
 }
+_CREDENTIAL_TYPES = {
+    "service_account": ("google.oauth2.service_account", "from_service_account_info"),
+    "authorized_user": ("google.oauth2.credentials", "from_authorized_user_info"),
+    "impersonated_service_account": ("google.auth.impersonated_credentials", "from_impersonated_service_account_info"),
+    "aws": ("google.auth.aws", "from_info"),
+    "pluggable": ("google.auth.pluggable", "from_info"),
+    "identity_pool": ("google.auth.identity_pool", "from_info"),
+}
+"""The module and constructor for each type of credentials. The SDK's general loader is deprecated."""
+
 _ADVICE = {
     Health.REFUSED: "rejected this node's credentials; check its role on the key"
     " (cloudkms.cryptoKeyVersions.useToEncrypt and useToDecrypt)",
@@ -82,21 +94,31 @@ class GcpCkmsProvider:
             ) from None
 
     def _credentials(self) -> Any:
-        """Return the configured service account's credentials, or None for Application Default Credentials."""
+        """Return the credentials in the configured file, or None for Application Default Credentials."""
         if not self._credentials_file:
             return None
-        import json
-
-        from google.oauth2 import service_account
-
         try:
-            key_info = json.loads(read_private(self._credentials_file))
-            return service_account.Credentials.from_service_account_info(key_info)  # type: ignore[no-untyped-call]
+            text = read_private(self._credentials_file)
         except ValueError as error:
-            why = (
-                str(error) if str(error).startswith(self._credentials_file) else "not a valid service account key file"
-            )
-            raise ProviderError(Health.MISCONFIGURED, f"{self._credentials_file}: {why}") from None
+            raise ProviderError(Health.MISCONFIGURED, str(error)) from None
+        try:
+            return _parse_credentials(json.loads(text))
+        except (ValueError, TypeError, KeyError, AttributeError):
+            raise ProviderError(
+                Health.MISCONFIGURED,
+                f"{self._credentials_file} is not a Google credentials file of the type service_account,"
+                " external_account, impersonated_service_account or authorized_user",
+            ) from None
+
+
+def _parse_credentials(info: Mapping[str, Any]) -> Any:
+    """Create credentials from the contents of a credentials file, without any request."""
+    kind = info.get("type", "service_account")
+    if kind == "external_account":  # workload identity federation
+        source = info["credential_source"]
+        kind = "aws" if "environment_id" in source else "pluggable" if "executable" in source else "identity_pool"
+    module, constructor = _CREDENTIAL_TYPES[kind]
+    return getattr(importlib.import_module(module).Credentials, constructor)(info)
 
 
 def _error_of(code: str, *, unwraps: bool) -> ProviderError:

@@ -71,6 +71,10 @@ def test_an_outage_is_reported_and_the_end_of_it_is_noticed(kms: MotoKms) -> Non
     assert one.unwrap(blob, BINDING) == KEY
 
 
+def test_a_refused_connection_is_reported_as_unreachable(kms: MotoKms) -> None:
+    assert health_of(provider(kms, "k", endpoint="http://127.0.0.1:1")) is Health.UNREACHABLE
+
+
 def test_silence_is_reported(kms: MotoKms, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(awskms, "SOCKET_TIMEOUT_S", 0.3)
     one = provider(kms, kms.make_key())

@@ -1,5 +1,8 @@
 """What the provider for Azure Key Vault makes of answers and parameters; test_seal_by_key_vault.py asks a vault."""
 
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -52,4 +55,24 @@ def test_parameters_that_cannot_be_are_refused(given: dict[str, str]) -> None:
 
 def test_an_identity_is_given_whole_or_not_at_all() -> None:
     assert not credentials.problems(AzureKeyVaultCredentials())
-    assert [field for field, _ in credentials.problems(AzureKeyVaultCredentials(client_id="x"))] == ["client_id"]
+    assert [field for field, _ in credentials.problems(AzureKeyVaultCredentials(tenant_id="x"))] == ["client_id"]
+
+
+def test_client_id_alone_names_a_managed_identity(monkeypatch: pytest.MonkeyPatch) -> None:
+    """IDENTITY_ENDPOINT, as in App Service, makes the SDK use this server instead of the metadata service."""
+
+    class TokenService(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps({"access_token": self.path, "expires_on": 2**32, "resource": "x"}).encode())
+
+    entry = AzureKeyVaultCredentials(client_id="node-identity")
+    assert not credentials.problems(entry)
+    with HTTPServer(("127.0.0.1", 0), TokenService) as server:
+        monkeypatch.setenv("IDENTITY_ENDPOINT", f"http://127.0.0.1:{server.server_port}/token")
+        monkeypatch.setenv("IDENTITY_HEADER", "x")
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        with azurekeyvault.AzureKeyVaultProvider(**PLACE, credentials=entry)._identity({}) as identity:
+            assert "client_id=node-identity" in identity.get_token("https://vault.invalid/.default").token

@@ -1,6 +1,9 @@
 """The provider for Google Cloud KMS: Google's client against a server with its published protocol on loopback."""
 
+import json
+import threading
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
@@ -36,6 +39,41 @@ def test_what_was_wrapped_comes_back_bound_to_its_cluster(kms: CloudKms, monkeyp
     blob = one.wrap(KEY, BINDING)
     assert one.unwrap(blob, BINDING) == KEY
     assert failure_of(one, binding_of("gcpckms", cluster_id="c-2"), blob).health is Health.WRONG_KEY
+
+
+def test_workload_identity_federation_is_accepted(
+    kms: CloudKms, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class TokenExchange(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            has_token = b"subject_token=of-the-node" in self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(200 if has_token else 400)
+            self.end_headers()
+            self.wfile.write(b'{"access_token": "exchanged", "expires_in": 3600}')
+
+    monkeypatch.setenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", str(kms.ca_file))
+    (tmp_path / "token").write_text("of-the-node")
+    with HTTPServer(("127.0.0.1", 0), TokenExchange) as server:
+        info = {
+            "type": "external_account", "audience": "pool", "subject_token_type": "jwt",
+            "token_url": f"http://127.0.0.1:{server.server_port}", "credential_source": {"file": f"{tmp_path}/token"},
+        }  # fmt: skip
+        (file := tmp_path / "federation.json").write_text(json.dumps(info))
+        file.chmod(0o600)
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        assert provider(kms, file).wrap(KEY, BINDING)
+
+
+def test_user_and_impersonated_credentials_are_parsed() -> None:
+    user = {"type": "authorized_user", "client_id": "a", "client_secret": "b", "refresh_token": "c"}
+    url = "https://127.0.0.1:1/v1/projects/-/serviceAccounts/seal@shop.invalid:generateAccessToken"
+    info = {
+        "type": "impersonated_service_account",
+        "source_credentials": user,
+        "service_account_impersonation_url": url,
+    }
+    assert gcpckms._parse_credentials(user).refresh_token == "c"
+    assert gcpckms._parse_credentials(info).service_account_email == "seal@shop.invalid"
 
 
 def test_a_file_that_is_no_key_file_is_reported_and_not_quoted(kms: CloudKms, tmp_path: Path) -> None:
