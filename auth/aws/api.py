@@ -21,10 +21,13 @@ T = TypeVar("T")
 
 TIMEOUT_S = 5
 
+_TRANSIENT = ("Throttling", "ThrottlingException", "RequestLimitExceeded", "RequestExpired", "ExpiredToken")
+"""Error codes with status 400 that say nothing about the instance or principal."""
+
 
 class Access(msgspec.Struct, frozen=True):
-    """The endpoint and credentials for one service. region: the signing region. assumed: the role ARN, external ID and
-    STS endpoint for another account.
+    """The endpoint and credentials for one service. region: the signing region. assumed: the role ARN, external ID,
+    STS endpoint and STS region for another account.
     """
 
     service: str
@@ -32,7 +35,7 @@ class Access(msgspec.Struct, frozen=True):
     access_key: str
     secret_key: str
     region: str
-    assumed: tuple[str, str, str] | None = None
+    assumed: tuple[str, str, str, str] | None = None
 
     def __repr__(self) -> str:
         return f"<Access to {self.service}>"
@@ -112,9 +115,9 @@ def _call_aws(access: Access, find: Callable[[Any], T], unknown: str) -> T:
     try:
         return find(client)
     except errors.ClientError as error:
-        if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 404):
-            raise LoginRejected(unknown) from None
         code = str(error.response.get("Error", {}).get("Code", ""))
+        if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 404) and code not in _TRANSIENT:
+            raise LoginRejected(unknown) from None
         said = code if re.fullmatch(r"[A-Za-z.]{1,64}", code) else "unknown error"
         raise Unavailable(
             f"{access.service} returned an error ({said}): check the credentials in config/client"
@@ -143,9 +146,11 @@ def _client(access: Access) -> tuple[Any, Any]:
     session, key = Session(), Credentials(access.access_key, access.secret_key)
     create = functools.partial(session.create_client, region_name=access.region, config=settings)
     if access.assumed is not None:
-        role, external_id, endpoint = access.assumed
+        role, external_id, endpoint, region = access.assumed
         more = {"RoleSessionName": "holdfast", **({"ExternalId": external_id} if external_id else {})}
-        fetcher = AssumeRoleCredentialFetcher(functools.partial(create, endpoint_url=endpoint), key, role, more)
+        fetcher = AssumeRoleCredentialFetcher(
+            functools.partial(create, endpoint_url=endpoint, region_name=region), key, role, more
+        )
         key = DeferredRefreshableCredentials(fetcher.fetch_credentials, "assume-role")
     session._credentials = key  # noqa: SLF001  (botocore's own way for keys that end; none is looked for elsewhere)
     return create(access.service, endpoint_url=access.endpoint), exceptions

@@ -5,6 +5,7 @@ cross-account roles.
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -16,6 +17,7 @@ from holdfast.auth.common.http_client import check_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
+from holdfast.common.aws_regions import iam_region
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -103,7 +105,13 @@ class Client(Redacted, frozen=True, kw_only=True):
                 f"access to {service.upper()} is not configured: write {name}, access_key and secret_key to"
                 " config/client"
             )
-        return Access(service, where, self.access_key, self.secret_key, region or self.sts_region or "us-east-1")
+        region = iam_region(self.signing_region()) if service == "iam" else region
+        return Access(service, where, self.access_key, self.secret_key, region)
+
+    def signing_region(self, default: str = "us-east-1") -> str:
+        """Return the region of STS: sts_region, or else the region in the host name of sts_endpoint."""
+        host = re.search(r"\bsts(?:-fips)?\.(?:([a-z0-9-]+)\.)?(?:vpce\.)?amazonaws\.com", self.sts_endpoint)
+        return self.sts_region or (default if host is None else host[1] or "us-east-1")
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
@@ -218,7 +226,9 @@ async def access(view: StorageView, service: str, account: str, region: str = ""
         return own
     if not config.sts_endpoint:
         raise LoginRejected("the account's role in config/sts cannot be assumed: write sts_endpoint to config/client")
-    return msgspec.structs.replace(own, assumed=(other.sts_role, other.external_id, config.sts_endpoint))
+    return msgspec.structs.replace(
+        own, assumed=(other.sts_role, other.external_id, config.sts_endpoint, config.signing_region(own.region))
+    )
 
 
 class _Certificates(Records[Certificate]):

@@ -7,7 +7,7 @@ instances/<id>                                  the identity access list (`insta
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -76,7 +77,7 @@ class AwsMethod:
             *configuration.paths(),
             *_ROLES.paths(),
             *instances.paths(),
-            *role_tags.paths(),
+            *role_tags.paths(_ROLES),
             PathSpec(
                 "role/{role}/tag",
                 {Operation.UPDATE: OperationSpec(_make_tag, "Create a role tag.", role_tags.MEMBERS)},
@@ -101,8 +102,10 @@ class AwsMethod:
         try:
             if role.auth_type == "iam":
                 _check_principal(role, metadata["client_arn"], metadata["client_user_id"])
-            elif await instances.load_instance_entry(view, metadata["instance_id"]) is None:
-                return None
+                if role.inferred_entity_type and metadata.get("region") != role.inferred_aws_region:
+                    return None  # the login did not identify an instance in this region
+            else:
+                await instances.extend(view, metadata["instance_id"], ctx.now, role.params.token_max_ttl)
             _check_bound(role, metadata, ("bound_account_id", "bound_region", "bound_ami_id", "bound_ec2_instance_id"))
             tag = metadata.get(_TAG, "")
             if "instance_id" in metadata:
@@ -113,6 +116,18 @@ class AwsMethod:
         except LoginRejected:
             return None
         return role.params.login("", metadata=metadata)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report roles that a write would reject, and inferred instances that a caller could choose."""
+        async for name, role in stored_records(view, "roles", Role):
+            for finding in revalidate(f"role/{name}", check_role, role):
+                yield finding
+            if role.inferred_entity_type and not role.bound_iam_principal_arn:
+                yield Finding(
+                    f"role/{name}",
+                    "anyone who can assume a role in the account can choose a session name and log in as an instance",
+                    "set bound_iam_principal_arn to IAM roles that only EC2 can assume",
+                )
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Remove one page of expired entries from the identity access list."""
@@ -179,7 +194,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
             ctx, view, role, who.session, role.inferred_aws_region, principal.account
         )
         attributes |= {"instance_id": inferred.id, "ami_id": inferred.image, "region": role.inferred_aws_region}
-    _check_bound(role, attributes, ("bound_account_id",))
+    _check_bound(role, attributes, ("bound_account_id", "bound_region"))
     aliases = {
         "role_id": role.role_id,
         "unique_id": principal.user_id,
@@ -210,7 +225,6 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
     )
     tag = instance.tags.get(role.role_tag, "")
     role = await role_tags.apply_role_tag(view, role, document.instance_id, tag)
-    lifetime_s = max(role.params.token_max_ttl, ctx.mount_max_ttl_s or ctx.longest_ttl_s)
     nonce = await instances.admit(
         view,
         document,
@@ -219,7 +233,7 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
         ctx.now,
         once=role.disallow_reauthentication,
         moves=role.allow_instance_migration,
-        lifetime_s=lifetime_s,
+        lifetime_s=max(role.params.token_max_ttl, ctx.mount_max_ttl_s or ctx.longest_ttl_s),
         random_bytes=ctx.random_bytes,
     )
     aliases = {"role_id": role.role_id, "instance_id": document.instance_id, "image_id": document.image_id}
@@ -246,7 +260,10 @@ async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
     if not role.role_tag:
         raise FailedPrecondition("the role does not use role tags: set role_tag to the tag's key")
     tag = role_tags.Tag(role=_ROLES.named(ctx), **ctx.data)
-    data = {"tag_key": role.role_tag, "tag_value": tag.value(role.tag_key, ctx.random_bytes(8))}
+    value = "//"
+    while "//" in value:  # the tag must be usable in the path of roletag-denylist
+        value = tag.value(role.tag_key, ctx.random_bytes(8))
+    data = {"tag_key": role.role_tag, "tag_value": value}
     try:
         await role_tags.apply_role_tag(view, role, tag.instance_id, data["tag_value"])
     except LoginRejected as refused:

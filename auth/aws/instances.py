@@ -90,7 +90,7 @@ async def admit(
     """
     before, nonce = await load_instance_entry(view, document.instance_id), value or ""
     if before is not None:
-        if before.closed:
+        if before.closed or (once and before.role == role):
             raise LoginRejected(
                 "the instance has already logged in, and reauthentication is disallowed: see identity-accesslist"
             )
@@ -106,12 +106,21 @@ async def admit(
         nonce=_hash(new_nonce or nonce),
         pending_time=document.pending_time,
         updated=at,
-        ends=at + lifetime_s,
+        ends=max(at + lifetime_s, 0 if before is None else before.ends),
         created=at if before is None else before.created,
         closed=once or value == "",
     )
     view.put(f"instances/{document.instance_id}", msgspec.msgpack.encode(seen))
     return "" if seen.closed else new_nonce
+
+
+async def extend(view: StorageView, instance_id: str, now: datetime, max_ttl_s: int) -> None:
+    """Restart the lifetime of an instance's entry for a renewed token. Raises LoginRejected if it has been deleted."""
+    seen, at = await load_instance_entry(view, instance_id), int(now.timestamp())
+    if seen is None:
+        raise LoginRejected("the instance is not in the identity access list")
+    extended = msgspec.structs.replace(seen, updated=at, ends=at + max(seen.ends - seen.updated, max_ttl_s))
+    view.put(f"instances/{instance_id}", msgspec.msgpack.encode(extended))
 
 
 async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:

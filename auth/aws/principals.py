@@ -44,7 +44,9 @@ def parse(arn: str) -> Name:
 
 def matches_any_pattern(arn: str, patterns: Collection[str]) -> bool:
     """Return whether an ARN matches a pattern. Only a trailing * is a wildcard, because a path may contain one."""
-    return any(arn.startswith(pattern[:-1]) if pattern.endswith("*") else arn == pattern for pattern in patterns)
+    return bool(arn) and any(
+        arn.startswith(pattern[:-1]) if pattern.endswith("*") else arn == pattern for pattern in patterns
+    )
 
 
 def in_any_account(pattern: str) -> bool:

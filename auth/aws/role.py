@@ -108,6 +108,7 @@ def check_role(role: Role) -> Sequence[str]:
         raise InvalidArgument("role_tag applies only to instances: set auth_type=ec2", field="role_tag")
     if role.auth_type == "ec2" and role.bound_iam_principal_arn:
         raise InvalidArgument("bound_iam_principal_arn requires auth_type=iam", field="bound_iam_principal_arn")
+    _check_can_match(role)
     arns = role.bound_iam_principal_arn
     anybody = not arns or any(principals.in_any_account(pattern) for pattern in arns)
     if anybody and not any(getattr(role, name) for name in ROLE if name in _OF_INSTANCES or name == "bound_account_id"):
@@ -125,3 +126,16 @@ def check_role(role: Role) -> Sequence[str]:
                 field="bound_iam_principal_arn",
             ) from None
     return ()
+
+
+def _check_can_match(role: Role) -> None:
+    """Raise InvalidArgument for a binding that no identity can satisfy."""
+    for name in ("bound_account_id", "bound_iam_principal_arn", *_OF_INSTANCES):
+        for value in getattr(role, name):
+            if not name.endswith("_arn") and "*" in value:
+                raise InvalidArgument(f"{name} does not support wildcards: list the exact values", field=name)
+            before_path, _, path = value.removesuffix("*").partition("/")
+            if "*" in before_path + path.rpartition("/")[2]:  # only the path of an ARN can contain a literal *
+                raise InvalidArgument(f"{name} supports the wildcard * only at the end of an ARN", field=name)
+    if role.inferred_aws_region and role.bound_region and role.inferred_aws_region not in role.bound_region:
+        raise InvalidArgument("bound_region must include inferred_aws_region", field="bound_region")

@@ -11,12 +11,15 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
+import re
 from collections.abc import Mapping, Sequence
+from functools import partial
 
 import msgspec
 
 from holdfast.auth.aws.role import Role
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.auth.common.roles import Roles
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -63,9 +66,9 @@ class Tag(msgspec.Struct, frozen=True, kw_only=True):
 
     def value(self, key: str, nonce: bytes) -> str:
         """Return the tag value, signed with the role's key. Raises InvalidArgument."""
-        if any(":" in part or "," in part for part in (self.instance_id, *(self.policies or ()))):
+        if any(":" in part or "," in part or "//" in part for part in (self.instance_id, *(self.policies or ()))):
             raise InvalidArgument(
-                "policies and instance_id in a role tag must not contain a colon or a comma", field="policies"
+                "policies and instance_id in a role tag must not contain a colon, a comma or //", field="policies"
             )
         parts = [
             "v1",
@@ -152,7 +155,7 @@ async def _check_taken(view: StorageView, value: str) -> None:
         raise LoginRejected("the instance's role tag is in roletag-denylist")
 
 
-def paths() -> Sequence[PathSpec]:
+def paths(roles: Roles[Role]) -> Sequence[PathSpec]:
     """Return the paths of the deny list."""
     return (
         PathSpec(
@@ -164,7 +167,7 @@ def paths() -> Sequence[PathSpec]:
             "roletag-denylist/{role_tag...}",
             {
                 Operation.READ: OperationSpec(_read, "Read when the role tag was denied."),
-                Operation.UPDATE: OperationSpec(_deny, "Add the role tag to the deny list."),
+                Operation.UPDATE: OperationSpec(partial(_deny, roles), "Add the role tag to the deny list."),
                 Operation.DELETE: OperationSpec(_allow, "Remove the role tag from the deny list."),
             },
             "Manage an entry of the role tag deny list.",
@@ -200,14 +203,24 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data={"creation_time": rfc3339_of(denied.created)})
 
 
-async def _deny(ctx: HandlerContext, view: StorageView) -> Response:
+async def _deny(roles: Roles[Role], ctx: HandlerContext, view: StorageView) -> Response:
+    """Deny a tag. Raises InvalidArgument for a mistyped tag, which would leave the intended tag valid."""
     tag = _requested_tag(ctx)
+    named = re.search(":r=([^:]+):", tag)
+    role = await roles.load(view, named[1]) if named else None
+    try:
+        if role is not None:
+            read(tag, role.tag_key)
+    except LoginRejected:
+        raise InvalidArgument(
+            "the tag's signature does not match its role: check the value, or send it base64-encoded", field="role_tag"
+        ) from None
     if len(await view.list("denied", limit=DENIED_MAX)) >= DENIED_MAX:
         raise FailedPrecondition(
             f"the deny list has reached its limit of {DENIED_MAX} tags: re-create the role and issue new tags"
         )
     view.put(_deny_list_key(tag), msgspec.msgpack.encode(Denied(tag=tag, created=int(ctx.now.timestamp()))))
-    return Response()
+    return Response(warnings=() if role else ("the tag does not name an existing role: check the value",))
 
 
 async def _allow(ctx: HandlerContext, view: StorageView) -> Response:

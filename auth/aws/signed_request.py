@@ -28,6 +28,8 @@ VALID = timedelta(minutes=15)
 _KNOWN = frozenset(
     (
         "accept",
+        "amz-sdk-invocation-id",
+        "amz-sdk-request",
         "content-length",
         "content-type",
         "host",
@@ -35,6 +37,7 @@ _KNOWN = frozenset(
         "x-amz-content-sha256",
         "x-amz-date",
         "x-amz-security-token",
+        "x-amz-user-agent",
         SERVER_ID,
     )
 )

@@ -11,15 +11,17 @@ import functools
 import json
 import logging
 import threading
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
+from holdfast.common.aws_regions import iam_region
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
+from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
 
@@ -31,6 +33,19 @@ _CLOCK_TOLERANCE_S = 3
 _THROTTLED = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"})
 _FAILED = frozenset({"ServiceUnavailable", "ServiceFailure", "InternalFailure", "InternalError"})
 _NOT_FOUND = "NoSuchEntity"
+
+_ATTEMPTS, _PAUSE_S = 5, 0.5
+"""How often a request about a new user is sent, and the delay in seconds between the attempts."""
+
+_ATTACHMENTS = (
+    ("list_access_keys", "AccessKeyMetadata", "AccessKeyId", "delete_access_key", "AccessKeyId"),
+    ("list_groups_for_user", "Groups", "GroupName", "remove_user_from_group", "GroupName"),
+    ("list_attached_user_policies", "AttachedPolicies", "PolicyArn", "detach_user_policy", "PolicyArn"),
+    ("list_user_policies", "PolicyNames", "", "delete_user_policy", "PolicyName"),
+)
+"""What a user has: the list operation, its items and their key, and the delete operation and its argument."""
+
+T = TypeVar("T")
 
 _client_lock = threading.Lock()
 
@@ -66,10 +81,10 @@ class AwsClient:
         boundary = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
 
         def call(operation: str, **more: Any) -> Callable[[], object]:
-            return lambda: _call(iam, operation, UserName=name, **more)
+            return lambda: _retry_until_propagated(lambda: _call(iam, operation, UserName=name, **more))
 
         in_order(
-            call("create_user", Path=role.user_path or "/", Tags=tags, **boundary),
+            lambda: _call(iam, "create_user", UserName=name, Path=role.user_path or "/", Tags=tags, **boundary),
             *(call("attach_user_policy", PolicyArn=arn) for arn in role.policy_arns),
             *(
                 [call("put_user_policy", PolicyName=policy, PolicyDocument=role.policy_document)]
@@ -77,22 +92,32 @@ class AwsClient:
                 else []
             ),
             *(call("add_user_to_group", GroupName=group) for group in role.iam_groups),
-            lambda: keys.append(_new_key(iam, name)),
+            lambda: keys.append(_retry_until_propagated(lambda: _new_key(iam, name))),
         )
         return keys[0]
 
-    def remove_user(self, root: RootConfig, name: str, until: Deadline) -> None:
-        """Delete an IAM user with its access keys, group memberships and policies, if it exists."""
-        iam = _client("iam", root, until)
-        for listing, members, member, removal, argument in (
-            ("list_access_keys", "AccessKeyMetadata", "AccessKeyId", "delete_access_key", "AccessKeyId"),
-            ("list_groups_for_user", "Groups", "GroupName", "remove_user_from_group", "GroupName"),
-            ("list_attached_user_policies", "AttachedPolicies", "PolicyArn", "detach_user_policy", "PolicyArn"),
-            ("list_user_policies", "PolicyNames", "", "delete_user_policy", "PolicyName"),
-        ):
-            for item in _list_if_exists(iam, listing, members, UserName=name):
-                _delete_if_exists(iam, removal, UserName=name, **{argument: item[member] if member else item})
-        _delete_if_exists(iam, "delete_user", UserName=name)
+    def remove_user(self, root: RootConfig, name: str, until: Deadline) -> bool:
+        """Delete an IAM user with its access keys, group memberships and policies, and return whether it was found.
+
+        The keys are deleted first, and a failure does not stop the other steps, each of which reduces the access.
+        """
+        iam, deleted = _client("iam", root, until), list[bool]()
+
+        def clear(listing: str, items: str, key: str, removal: str, argument: str) -> None:
+            attempt_all(
+                functools.partial(
+                    _delete_if_exists, iam, removal, UserName=name, **{argument: item[key] if key else item}
+                )
+                for item in _list_if_exists(iam, listing, items, UserName=name)
+            )
+
+        attempt_all(
+            (
+                *(functools.partial(clear, *attachment) for attachment in _ATTACHMENTS),
+                lambda: deleted.append(_delete_if_exists(iam, "delete_user", UserName=name)),
+            )
+        )
+        return deleted[0]
 
     def token(self, root: RootConfig, role: Role, request: StsRequest, until: Deadline) -> Mapping[str, Any]:
         """Request credentials from STS and return its response. The policies of the role's groups become session
@@ -225,7 +250,8 @@ def _client(service: str, root: RootConfig, until: Deadline) -> Any:
 
     left_s = until.remaining_s()
     endpoint = root.iam_endpoint if service == "iam" else root.sts_endpoint
-    region = (root.sts_region if service == "sts" else "") or root.region or None
+    region = (root.sts_region if service == "sts" else "") or root.region
+    key_id, secret = (root.retired, root.retired_secret) if root.retired_secret else (root.access_key, root.secret_key)
     config = Config(
         connect_timeout=min(_CONNECT_S, left_s),
         read_timeout=min(_READ_S, left_s),
@@ -234,12 +260,13 @@ def _client(service: str, root: RootConfig, until: Deadline) -> Any:
     )
     try:
         with _client_lock:
+            region = region or session.get_config_variable("region") or "us-east-1"
             client = session.create_client(
                 service,
-                region_name=region or session.get_config_variable("region") or "us-east-1",
+                region_name=iam_region(region) if service == "iam" and endpoint else region,
                 endpoint_url=endpoint or None,
-                aws_access_key_id=root.access_key or None,
-                aws_secret_access_key=root.secret_key or None,
+                aws_access_key_id=key_id or None,
+                aws_secret_access_key=secret or None,
                 config=config,
             )
     except (exceptions.BotoCoreError, ValueError) as error:
@@ -291,10 +318,21 @@ class _AwsRejected(NothingDone):
         self.code = code
 
 
-def _delete_if_exists(iam: Any, removal: str, **arguments: Any) -> None:
-    """Call a delete operation, ignoring NoSuchEntity."""
+def _delete_if_exists(iam: Any, removal: str, **arguments: Any) -> bool:
+    """Call a delete operation, and return whether the entity was found."""
     with _ignore_not_found():
         _call(iam, removal, **arguments)
+        return True
+    return False
+
+
+def _retry_until_propagated(step: Callable[[], T]) -> T:
+    """Run a step on a new user, and retry for a few seconds while IAM does not find an entity."""
+    for _ in range(_ATTEMPTS - 1):
+        with _ignore_not_found():
+            return step()
+        time.sleep(_PAUSE_S)
+    return step()
 
 
 def _list_if_exists(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:

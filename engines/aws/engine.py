@@ -13,6 +13,7 @@ import msgspec
 from holdfast.core.plugin import (
     Act,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Integer,
@@ -25,11 +26,11 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import ActContext, Threads
+from holdfast.core.plugin.acting import ACT_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.helpers.credentials import usernames
-from holdfast.core.plugin.helpers.due_index import do_first_due
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_url
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import go_duration
@@ -44,6 +45,7 @@ from holdfast.engines.aws.records import (
     SESSION,
     STATIC,
     USER,
+    USERS,
     LeaseConfig,
     Role,
     RootConfig,
@@ -64,6 +66,9 @@ _TOKEN_S = 3600
 _TOKEN_S_MIN = 900
 _TOKEN_S_MAX = {ASSUMED: 12 * 3600, FEDERATED: 36 * 3600, SESSION: 36 * 3600}
 """The default, minimum and maximum TTLs of STS credentials."""
+
+_SETTLED_S = 600
+"""The age in seconds after which a user that IAM does not find is assumed not to exist."""
 
 _ROOT: Mapping[str, Field] = {
     "access_key": Text(
@@ -91,7 +96,9 @@ _LEASE: Mapping[str, Field] = {
 _CREDS: Mapping[str, Field] = {
     "ttl": Duration("The TTL of STS credentials."),
     "role_arn": Text("The ARN of the IAM role to assume: one of the role's role_arns."),
-    "role_session_name": Text("The name of the session.", pattern=r"[\w+=,.@-]{2,64}", rule="2 to 64 letters or =,.@-"),
+    "role_session_name": Text(
+        "The session name, for assumed_role only.", pattern=r"[\w+=,.@-]{2,64}", rule="2 to 64 letters or =,.@-"
+    ),
     "mfa_code": Text("The current code of the MFA device.", pattern=r"\d{6}", rule="6 digits"),
 }
 
@@ -176,7 +183,7 @@ class AwsEngine:
         if before.access_key != root.access_key:
             if "secret_key" not in parameters:
                 root = msgspec.structs.replace(root, secret_key="")
-            root = msgspec.structs.replace(root, changing=0, retired="")
+            root = msgspec.structs.replace(root, changing=0, retired="", retired_secret="")
         if bool(root.access_key) != bool(root.secret_key):
             raise InvalidArgument("send both access_key and secret_key, or neither", field="secret_key")
         for name in ("iam_endpoint", "sts_endpoint", "sts_fallback_endpoints"):
@@ -243,16 +250,23 @@ class AwsEngine:
 
     def _token(self, ctx: HandlerContext, root: RootConfig, role: Role, kind: str, session: str) -> Response:
         """Generate STS credentials. They cannot be revoked, so the lease has the same TTL and is not renewable."""
-        max_ttl_s = min(role.max_sts_ttl or _TOKEN_S_MAX[kind], _TOKEN_S_MAX[kind])
+        max_ttl_s = min(
+            role.max_sts_ttl or _TOKEN_S_MAX[kind], _TOKEN_S_MAX[kind], ctx.mount_max_ttl_s or ctx.longest_ttl_s
+        )
         ttl_s = min(ctx.data["ttl"] or role.default_sts_ttl or _TOKEN_S, max_ttl_s)
         if ttl_s < _TOKEN_S_MIN:
-            raise InvalidArgument("the ttl of STS credentials must be at least 15 minutes", field="ttl")
+            raise InvalidArgument(
+                "the ttl of STS credentials must be at least 15 minutes: check ttl, max_sts_ttl and the mount's"
+                " max_lease_ttl",
+                field="ttl",
+            )
         arn = ctx.data["role_arn"] or (role.role_arns[0] if len(role.role_arns) == 1 else "")
         if kind == ASSUMED and arn not in role.role_arns:
             raise InvalidArgument("role_arn must be one of the role's role_arns: name one", field="role_arn")
         if role.mfa_serial_number and not ctx.data["mfa_code"]:
             raise InvalidArgument("mfa_code is missing: send the current code of the MFA device", field="mfa_code")
-        session = ctx.data["role_session_name"] or session
+        if kind == ASSUMED:  # a federated user's name is its identity in resource policies, so callers cannot choose it
+            session = ctx.data["role_session_name"] or session
         request = StsRequest(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 
         async def make(context: ActContext) -> Mapping[str, Any]:
@@ -272,17 +286,40 @@ class AwsEngine:
             data={}, lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}), act=Act(do=make)
         )
 
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Apply the current TTLs of config/lease. Raises RenewalRejected if the role no longer issues IAM users."""
+        role = await find(view, f"{ROLES}/{context.path.partition('/')[2]}", Role)
+        if role is None or USER not in role.credential_types:
+            raise RenewalRejected(
+                "the lease cannot be renewed because its role has been deleted or no longer issues IAM users"
+            )
+        lease = await find(view, f"{CONFIG}/{LEASE}", LeaseConfig) or LeaseConfig(lease=0, lease_max=0)
+        return limit_renewal(context, lease.lease, lease.lease_max)
+
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Delete the lease's IAM user, if it has one."""
+        """Delete the lease's IAM user, if it has one.
+
+        IAM is eventually consistent, so the deletion of a new user that IAM does not find is repeated later.
+        """
         name = context.private.get("username")
         if not name:
             return
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-        await self._threads.undo(self._cloud.remove_user, root, name)
+        found = await self._threads.undo(self._cloud.remove_user, root, name)
+        now, settled = context.now.timestamp(), context.issued.timestamp() + _SETTLED_S
+        if not found and now < settled and await view.feature_level() >= FeatureLevel.V0_3:
+            for moment in (now + AGAIN_S, settled):
+                view.put(due_at(moment, USERS, name), b"")
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Perform the next due step of a static role's or the root key's rotation."""
-        return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
+        """Perform the next due step of a key rotation, or repeat the deletion of a user."""
+        steps = {STATIC: self._static.run_step, CONFIG: self._root.run_step, USERS: self._remove_user}
+        return await do_first_due(context, view, steps)
+
+    async def _remove_user(self, context: PeriodicContext, view: StorageView, name: str) -> None:
+        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+        removal = self._threads(self._cloud.remove_user, root, name, Deadline(ACT_S / 2))
+        await succeeds(removal, context, view, USERS, name, failure="removal_failed")
 
 
 def _template_variables(role: str, kind: str) -> Mapping[str, str]:

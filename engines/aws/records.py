@@ -17,6 +17,9 @@ from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 
+USERS = "users"
+"""In the due index, IAM users whose deletion is repeated. They have no records."""
+
 USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_token", "session_token"
 
 
@@ -25,6 +28,7 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     changing: the Unix time at which the rotation in progress began; 0 if there is none.
     retired: the id of the previous access key, which is still to be deleted.
+    retired_secret: the previous secret key, which signs requests while the new key propagates.
     """
 
     format: int = 1
@@ -40,6 +44,7 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
     username_template: str = ""
     changing: float = 0
     retired: str = ""
+    retired_secret: str = ""
 
     def __repr__(self) -> str:
         return "<RootConfig>"

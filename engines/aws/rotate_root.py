@@ -1,7 +1,7 @@
 """Root credential rotation: replaces the engine's own access key. The new secret key is never returned.
 
-The new key is created and stored first. The previous key is deleted shortly afterwards using the new key, because IAM
-takes several seconds to propagate a key. If a rotation is interrupted, the orphaned key is deleted.
+The new key is created and stored first. IAM takes several seconds to propagate a key, so the engine uses the previous
+key for a short time and then deletes it using the new key. If a rotation is interrupted, the orphaned key is deleted.
 """
 
 from __future__ import annotations
@@ -60,7 +60,13 @@ class RootKey:
             view.delete(due)
 
         async def record(view: StorageView) -> None:
-            await ended(view, access_key=new_keys[-1].key_id, secret_key=new_keys[-1].secret, retired=root.access_key)
+            await ended(
+                view,
+                access_key=new_keys[-1].key_id,
+                secret_key=new_keys[-1].secret,
+                retired=root.access_key,
+                retired_secret=root.secret_key,
+            )
             view.put(due_at(ctx.now.timestamp() + _PROPAGATION_S, CONFIG, ROOT), b"")
 
         return Response(data={}, act=Act(do=do, record=record, forget=ended))
@@ -70,6 +76,8 @@ class RootKey:
         root = await find(view, _PATH, RootConfig)
         if root is None or not (root.changing or root.retired):
             return
+        root = msgspec.structs.replace(root, retired_secret="")
+        save(view, _PATH, root)
         step = self._threads(self._clean, root, context.now, Deadline(ACT_S / 2))
         if await succeeds(step, context, view, CONFIG, ROOT, failure="root_rotation_failed"):
             save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))

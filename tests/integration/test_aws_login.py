@@ -229,6 +229,7 @@ async def test_only_the_question_who_asks_is_sent_on_and_only_for_this_place(ama
     await bind(node, bound_account_id=ACCOUNT)
     key, ours = amazon.keys["ada"], {"X_Vault_AWS_IAM_Server_ID": "vault.example.com"}
     await login(node, signed(key, **ours))
+    await login(node, signed(key, **ours, amz_sdk_invocation_id="1", amz_sdk_request="attempt=1; max=3"))
     await login(node, signed(key, f"127.0.0.1:{amazon.server.port}", **ours))
     assert "for this server" in await refused(node, signed(key))
     assert "for this server" in await refused(node, signed(key, X_Vault_AWS_IAM_Server_ID="other.example.com"))

@@ -29,8 +29,8 @@ class FakeAws(AwsClient):
         self.users[name] = {key.key_id}
         return key
 
-    def remove_user(self, root: RootConfig, name: str, until: Deadline) -> None:
-        self.users.pop(name, None)
+    def remove_user(self, root: RootConfig, name: str, until: Deadline) -> bool:
+        return self.users.pop(name, None) is not None
 
     def token(self, root: RootConfig, role: Role, request: StsRequest, until: Deadline) -> Mapping[str, Any]:
         key = _key(request.session)

@@ -1,0 +1,194 @@
+"""EC2 and inferred-instance logins: bindings, nonces, renewals and signing regions, with stubbed AWS lookups."""
+
+from datetime import datetime
+from types import SimpleNamespace
+from typing import Any
+
+import msgspec
+import pytest
+from botocore import exceptions
+from support.core_node import CoreNode
+
+from holdfast.auth.aws import api, configuration, documents, role, signed_request
+from holdfast.auth.aws.engine import AwsMethod
+from holdfast.auth.common.rejections import LoginRejected
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
+
+ACCOUNT, REGION = "123456789012", "eu-west-1"
+ARN = f"arn:aws:iam::{ACCOUNT}:"
+EC2 = {"auth_type": "ec2", "bound_account_id": ACCOUNT}
+INFERRED = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": REGION, "bound_account_id": ACCOUNT}
+SIGNED = dict.fromkeys(("iam_http_request_method", "iam_request_url", "iam_request_body", "iam_request_headers"), "x")
+BINDINGS = {
+    "bound_account_id": ACCOUNT, "bound_region": REGION, "bound_ami_id": "ami-1", "bound_vpc_id": "vpc-1",
+    "bound_subnet_id": "subnet-1", "bound_ec2_instance_id": "i-1", "bound_iam_role_arn": f"{ARN}role/web",
+    "bound_iam_instance_profile_arn": f"{ARN}instance-profile/web",
+}  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def aws(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """What AWS reports, which a test may change."""
+    state = SimpleNamespace(
+        instance=api.Instance("i-1", ACCOUNT, "ami-1", "vpc-1", "subnet-1", f"{ARN}instance-profile/web"),
+        document=documents.Document("i-1", ACCOUNT, REGION, "ami-1", "2026-01-01T00:00:00Z"),
+    )
+    caller = signed_request.Principal(f"arn:aws:sts::{ACCOUNT}:assumed-role/web/i-1", "AROA1", ACCOUNT)
+    monkeypatch.setattr(documents, "verify_document", lambda *_: state.document)
+    monkeypatch.setattr(api, "instance", lambda *_: state.instance)
+    monkeypatch.setattr(api, "role_of", lambda *_: f"{ARN}role/web")
+    monkeypatch.setattr(signed_request, "read", lambda *_: "signed")
+    monkeypatch.setattr(signed_request, "caller_identity", lambda *_: caller)
+    return state
+
+
+async def node_with(parameters: dict[str, Any], **tuning: str) -> CoreNode:
+    node = await CoreNode(methods=[AwsMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/aws", {"type": "aws", "config": tuning})
+    endpoints = dict.fromkeys(("endpoint", "iam_endpoint", "sts_endpoint"), "http://127.0.0.1:1")
+    await node.ask("update", "auth/aws/config/client", {**endpoints, "access_key": "x", "secret_key": "x"})
+    await change(node, **parameters)
+    return node
+
+
+async def change(node: CoreNode, **parameters: Any) -> None:
+    await node.ask("update", "auth/aws/role/web", parameters)
+
+
+async def login(node: CoreNode, *, iam: bool = False, nonce: str | None = "n") -> str:
+    data = SIGNED if iam else {"pkcs7": "x", "nonce": nonce}
+    return str((await node.auth("auth/aws/login", {"role": "web", **data}, token=""))["client_token"])
+
+
+async def renew(node: CoreNode, token: str) -> None:
+    await node.auth("auth/token/renew-self", token=token)
+
+
+@pytest.mark.parametrize("iam", [False, True])
+async def test_every_binding_is_checked_at_login_and_renewal(monkeypatch: pytest.MonkeyPatch, iam: bool) -> None:
+    monkeypatch.setattr(role, "_check_can_match", lambda _: None)  # as in roles that are already stored
+    node = await node_with((INFERRED if iam else EC2) | BINDINGS)
+    for name, value in BINDINGS.items():
+        await change(node, **BINDINGS)
+        token = await login(node, iam=iam)
+        await renew(node, token)
+        await change(node, **{name: f"{value}0"})
+        with pytest.raises(Unauthenticated):
+            await login(node, iam=iam)
+        with pytest.raises(FailedPrecondition):
+            await renew(node, token)
+
+
+@pytest.mark.parametrize("name", ["bound_iam_role_arn", "bound_iam_instance_profile_arn"])
+async def test_a_wildcard_does_not_match_an_instance_without_a_profile(aws: SimpleNamespace, name: str) -> None:
+    node = await node_with({**EC2, name: "*"})
+    await login(node)
+    aws.instance = msgspec.structs.replace(aws.instance, profile="")
+    with pytest.raises(Unauthenticated):
+        await login(node)
+
+
+async def test_a_token_without_an_instance_is_not_renewed_once_the_role_requires_one() -> None:
+    node = await node_with({"bound_account_id": ACCOUNT})
+    token = await login(node, iam=True)
+    await change(node, **INFERRED, bound_vpc_id="vpc-other")
+    with pytest.raises(FailedPrecondition):
+        await renew(node, token)
+
+
+async def test_disallowing_reauthentication_applies_to_instances_that_have_logged_in() -> None:
+    node = await node_with(EC2)
+    await login(node)
+    await change(node, disallow_reauthentication=True)
+    with pytest.raises(Unauthenticated):
+        await login(node)
+
+
+async def test_a_lost_nonce_is_accepted_only_after_a_restart_and_if_the_role_allows_it(aws: SimpleNamespace) -> None:
+    node = await node_with({**EC2, "allow_instance_migration": True})
+    await login(node)
+    for nonce in ("other", "", None):
+        with pytest.raises(Unauthenticated):
+            await login(node, nonce=nonce)
+    aws.document = msgspec.structs.replace(aws.document, pending_time="2026-01-02T00:00:00Z")
+    await change(node, allow_instance_migration=False)
+    with pytest.raises(Unauthenticated):
+        await login(node, nonce="other")
+    await change(node, allow_instance_migration=True)
+    await login(node, nonce="other")
+    with pytest.raises(Unauthenticated):
+        await login(node)
+
+
+async def test_a_renewal_extends_the_entry_that_protects_the_nonce() -> None:
+    node = await node_with({**EC2, "token_period": "1h"}, max_lease_ttl="1h")
+    token, first = await login(node), await node.ask("read", "auth/aws/identity-accesslist/i-1")
+    node.time += 3000
+    await renew(node, token)
+    second = await node.ask("read", "auth/aws/identity-accesslist/i-1")
+    extension = datetime.fromisoformat(second["expiration_time"]) - datetime.fromisoformat(first["expiration_time"])
+    assert extension.total_seconds() == pytest.approx(3000, abs=2)
+
+
+async def test_a_mistyped_tag_is_not_accepted_into_the_deny_list(aws: SimpleNamespace) -> None:
+    node = await node_with({**EC2, "role_tag": "holdfast"})
+    tags = [(await node.ask("update", "auth/aws/role/web/tag"))["tag_value"] for _ in range(400)]
+    assert not any("//" in tag for tag in tags)
+    aws.instance = msgspec.structs.replace(aws.instance, tags={"holdfast": tags[0]})
+    token = await login(node)
+    with pytest.raises(InvalidArgument, match="signature"):
+        await node.ask("update", f"auth/aws/roletag-denylist/{tags[0].removesuffix('=')}")
+    await node.ask("update", f"auth/aws/roletag-denylist/{tags[0]}")
+    with pytest.raises(FailedPrecondition):
+        await renew(node, token)
+
+
+@pytest.mark.parametrize(
+    "binding",
+    [
+        {"bound_ami_id": "ami-*"},
+        {"bound_iam_role_arn": "arn:aws:iam::*:role/web"},
+        {"bound_iam_role_arn": f"{ARN}role/*-web"},
+        {"bound_region": "us-east-1"},
+    ],
+)
+async def test_a_binding_that_cannot_match_is_rejected_and_diagnosed(
+    monkeypatch: pytest.MonkeyPatch, binding: dict[str, str]
+) -> None:
+    with monkeypatch.context() as released:
+        released.setattr(role, "_check_can_match", lambda _: None)
+        node = await node_with(INFERRED | binding)
+    findings = (await node.ask("read", "sys/diagnostics"))["findings"]
+    assert sum(finding["path"] == "auth/aws/role/web" for finding in findings) == 2  # the binding and the inference
+    with pytest.raises(Unauthenticated):
+        await login(node, iam=True)
+    with pytest.raises(InvalidArgument):
+        await change(node, **binding)
+
+
+@pytest.mark.parametrize(
+    ("code", "error"), [("Throttling", Unavailable), ("InvalidInstanceID.NotFound", LoginRejected)]
+)
+def test_throttling_is_an_outage_and_not_a_missing_instance(
+    monkeypatch: pytest.MonkeyPatch, code: str, error: type[Exception]
+) -> None:
+    def fail(_: object) -> None:
+        raise exceptions.ClientError({"Error": {"Code": code}, "ResponseMetadata": {"HTTPStatusCode": 400}}, "Get")
+
+    monkeypatch.setattr(api, "_client", lambda _: (None, exceptions))
+    with pytest.raises(error):
+        api._call_aws(api.Access("iam", "http://127.0.0.1:1", "x", "x", REGION), fail, "not found")
+
+
+@pytest.mark.parametrize(
+    ("settings", "sts", "iam"),
+    [
+        ({"sts_region": "eu-west-1"}, "eu-west-1", "us-east-1"),
+        ({"sts_endpoint": "https://sts.amazonaws.com"}, "us-east-1", "us-east-1"),
+        ({"sts_endpoint": "https://sts.cn-northwest-1.amazonaws.com.cn"}, "cn-northwest-1", "cn-north-1"),
+        ({"sts_region": "us-gov-east-1"}, "us-gov-east-1", "us-gov-west-1"),
+    ],
+)
+def test_sts_and_iam_have_their_own_signing_regions(settings: dict[str, Any], sts: str, iam: str) -> None:
+    client = configuration.Client(iam_endpoint="http://127.0.0.1:1", access_key="x", secret_key="x", **settings)
+    assert (client.signing_region(), client.access("iam").region) == (sts, iam)
