@@ -5,17 +5,32 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import NamedTuple, Protocol
+
+import structlog
 
 from holdfast.core.plugin.acting import Deadline
-from holdfast.proto.errors import HoldfastError, InvalidArgument
-
-SQL_QUOTE_CHARACTERS = "'\"`\\"
-"""Characters that end or escape an SQL string or identifier. Values substituted into statements never contain them."""
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 USERNAME, PASSWORD = "{{username}}", "{{password}}"
 
-_SQL_SAFE = re.compile(rf"[^{re.escape(SQL_QUOTE_CHARACTERS)}\x00-\x1f\x7f]+")
+log = structlog.stdlib.get_logger(__name__)
+
+
+@dataclass(frozen=True)
+class Tls:
+    """A connection's TLS settings, other than those in its URL. Certificates and keys are in PEM.
+
+    ca: the CAs that the server's certificate must chain to.
+    certificate, private_key: the client certificate and its key. Each string may also contain the other's PEM block.
+    server_name: the name that the server's certificate must have, if it differs from the URL's host.
+    """
+
+    ca: str = field(default="", repr=False)
+    certificate: str = field(default="", repr=False)
+    private_key: str = field(default="", repr=False)
+    server_name: str = ""
+    skip_verify: bool = False
 
 
 @dataclass(frozen=True)
@@ -29,6 +44,18 @@ class Target:
     url: str = field(repr=False)
     username: str = field(repr=False)
     passwords: Sequence[str] = field(repr=False)
+    tls: Tls = Tls()
+
+
+class Revocation(NamedTuple):
+    """How to revoke one dynamic user.
+
+    statements: the role's revocation statements; empty for the driver's default.
+    hosts: the hosts of the user's MySQL accounts, as far as the creation statements reveal them.
+    """
+
+    statements: Sequence[str] = ()
+    hosts: Sequence[str] = ()
 
 
 class Driver(Protocol):
@@ -46,6 +73,14 @@ class Driver(Protocol):
         """Raise InvalidArgument if the URL is malformed, has no host or uses a forbidden option."""
         ...
 
+    def verifies_server(self, target: Target) -> bool:
+        """Return whether connections require TLS and verify the server's certificate. Raises as `check` does."""
+        ...
+
+    def hash_password(self, password: str) -> str:
+        """Return a SCRAM-SHA-256 verifier to use in place of a password. Raises InvalidArgument if unsupported."""
+        ...
+
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
         """Execute SQL strings of one or more statements each, atomically if the database supports it.
 
@@ -56,9 +91,11 @@ class Driver(Protocol):
         ...
 
     async def drop(
-        self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
+        self, target: Target, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        """Drop the users that exist, each with its own statements or, if it has none, with the driver's default.
+        """Disable the logins of all users and terminate their sessions, then run each user's revocation statements.
+
+        The statements run even if no account has the user's name, but an error that only says so is not a failure.
 
         A failure for one user does not affect the others. Returns None (dropped) or the error for each user, omitting
         users that were not reached before the deadline. An error that affects all users is raised as in `run`.
@@ -66,23 +103,10 @@ class Driver(Protocol):
         ...
 
 
-def is_sql_safe(text: str) -> bool:
-    """Return whether a value can be used in an SQL statement without escaping."""
-    return _SQL_SAFE.fullmatch(text) is not None
-
-
-def render_statements(texts: Sequence[str], values: Mapping[str, str]) -> list[str]:
-    """Fill in the {{placeholders}} of statements. Raises InvalidArgument if a value would need escaping."""
-    if not all(map(is_sql_safe, values.values())):
-        raise InvalidArgument(
-            f"a name or password for a statement contains one of {' '.join(SQL_QUOTE_CHARACTERS)}: choose another"
-        )
-    statements = []
-    for text in texts:
-        for name, value in values.items():
-            text = text.replace(f"{{{{{name}}}}}", value)
-        statements.append(text)
-    return statements
+def report_open_sessions(privilege: str) -> HoldfastError:
+    """Log and return the error for a revoked user whose sessions are still open. privilege: what to grant."""
+    log.warning("database_sessions_not_terminated", needed_privilege=privilege)
+    return FailedPrecondition(f"the user's open sessions cannot be terminated: grant {privilege} to the administrator")
 
 
 def redact_url(url: str) -> str:

@@ -10,19 +10,20 @@ from weakref import WeakValueDictionary
 
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.forms import matches
-from holdfast.engines.database.driver import Driver, Target
-from holdfast.engines.database.records import Config
+from holdfast.engines.database.driver import Driver, Revocation, Target
+from holdfast.engines.database.records import SCRAM, Config
+from holdfast.engines.database.statements import render_statements
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Overloaded
 
-DRIVERS: Mapping[str, str] = {
-    "postgresql-database-plugin": "postgresql",
-    "mysql-database-plugin": "mysql",
-    "mysql-aurora-database-plugin": "mysql",
-    "mysql-rds-database-plugin": "mysql",
-    "mysql-legacy-database-plugin": "mysql",
+DRIVERS: Mapping[str, tuple[str, str]] = {
+    "postgresql-database-plugin": ("postgresql", "DRIVER"),
+    "mysql-database-plugin": ("mysql", "DRIVER"),
+    "mysql-aurora-database-plugin": ("mysql", "DRIVER"),
+    "mysql-rds-database-plugin": ("mysql", "DRIVER"),
+    "mysql-legacy-database-plugin": ("mysql", "LEGACY_DRIVER"),
 }
-"""The driver module for each `plugin_name`. Modules are imported on first use, because their client libraries are slow
-to load and use a lot of memory.
+"""The module and the name of the driver for each `plugin_name`. Modules are imported on first use, because their client
+libraries are slow to load and use a lot of memory.
 """
 
 
@@ -35,7 +36,7 @@ class Connections:
 
     def __init__(self, drivers: Mapping[str, Driver] | None = None) -> None:
         self._drivers = dict(drivers or {})
-        self._turns: WeakValueDictionary[tuple[str, int], asyncio.Semaphore] = WeakValueDictionary()
+        self._slots: WeakValueDictionary[tuple[str, int, bool], asyncio.Semaphore] = WeakValueDictionary()
 
     async def driver(self, plugin_name: str) -> Driver:
         """Return the driver for a plugin name.
@@ -47,38 +48,56 @@ class Connections:
         if plugin_name not in DRIVERS:
             known = ", ".join(sorted(DRIVERS))
             raise InvalidArgument(f"plugin_name must be one of {known}", field="plugin_name")
+        module_name, driver_name = DRIVERS[plugin_name]
         try:
-            module = await asyncio.to_thread(import_module, f"{__package__}.{DRIVERS[plugin_name]}")
+            module = await asyncio.to_thread(import_module, f"{__package__}.{module_name}")
         except ImportError as error:
             raise FailedPrecondition(
                 f"{error.name} is not installed on this node: run pip install 'holdfast-secrets[databases]' on"
                 " every node"
             ) from None
-        driver: Driver = module.DRIVER
+        driver: Driver = getattr(module, driver_name)
         self._drivers[plugin_name] = driver
         return driver
+
+    async def encode_password(self, config: Config, password: str) -> str:
+        """Return the value of {{password}} in statements. Raises InvalidArgument."""
+        if config.password_authentication != SCRAM:
+            return password
+        return await asyncio.to_thread((await self.driver(config.plugin_name)).hash_password, password)
 
     async def run(self, config: Config, texts: Sequence[str], until: Deadline) -> None:
         """Wait for a connection slot, then call `Driver.run`."""
         driver = await self.driver(config.plugin_name)
-        async with self._turn(config, until):
+        async with self._slot(config, until, reserve=True), self._slot(config, until):
             await driver.run(config.target, texts, until)
 
+    async def set_password(
+        self, config: Config, username: str, password: str, texts: Sequence[str], until: Deadline
+    ) -> None:
+        """Set a user's password with these statements or, if there are none, with the driver's default."""
+        default = (await self.driver(config.plugin_name)).rotation
+        values = {"name": username, "username": username, "password": await self.encode_password(config, password)}
+        await self.run(config, render_statements(texts, values, default=default), until)
+
     async def drop(
-        self, config: Config, users: Mapping[str, Sequence[str]], until: Deadline
+        self, config: Config, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
         """Wait for a connection slot, then call `Driver.drop`."""
         driver = await self.driver(config.plugin_name)
-        async with self._turn(config, until):
+        async with self._slot(config, until):
             return await driver.drop(config.target, users, until)
 
     @contextlib.asynccontextmanager
-    async def _turn(self, config: Config, until: Deadline) -> AsyncIterator[None]:
-        """Hold one of the database's connection slots. Raises NothingDone if none becomes free in time."""
-        name = config.connection_url, config.max_open_connections or CONNECTIONS_MAX
-        semaphore = self._turns.get(name)
-        if semaphore is None:
-            semaphore = self._turns[name] = asyncio.Semaphore(name[1])
+    async def _slot(self, config: Config, until: Deadline, *, reserve: bool = False) -> AsyncIterator[None]:
+        """Hold one of the database's connection slots. Raises NothingDone if none becomes free in time.
+
+        reserve: apply the lower limit that leaves one connection for revocations, however much else is waiting.
+        """
+        limit = config.max_open_connections or CONNECTIONS_MAX
+        semaphore = self._slots.setdefault(
+            (config.connection_url, limit, reserve), asyncio.Semaphore(max(1, limit - 1) if reserve else limit)
+        )
         try:
             async with asyncio.timeout(until.remaining_s() / 2):
                 await semaphore.acquire()
@@ -102,9 +121,12 @@ class Connections:
         await driver.run(Target(url, username, tuple(passwords)), texts, until)
 
 
+def is_allowed(config: Config, role: str) -> bool:
+    """Return whether the role is in the connection's `allowed_roles`."""
+    return any(matches(pattern, role) for pattern in config.allowed_roles)
+
+
 def check_allowed(config: Config, role: str) -> None:
     """Raise FailedPrecondition if the role is not in the connection's `allowed_roles`."""
-    for pattern in config.allowed_roles:
-        if matches(pattern, role):
-            return
-    raise FailedPrecondition("the connection does not allow this role: see allowed_roles in config/<name>")
+    if not is_allowed(config, role):
+        raise FailedPrecondition("the connection does not allow this role: see allowed_roles in config/<name>")

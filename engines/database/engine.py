@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -15,6 +15,7 @@ from holdfast.core.plugin import (
     Act,
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Integer,
@@ -28,17 +29,20 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.acting import ACT_S, ActContext, Deadline, NothingDone
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.due_index import do_first_due
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.database.driver import redact_url, render_statements
-from holdfast.engines.database.drivers import Connections, check_allowed
+from holdfast.engines.database.diagnostics import diagnose_mount
+from holdfast.engines.database.driver import Revocation, Tls, redact_url
+from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
     ROLES,
+    SCRAM,
     STATIC,
     Config,
     Role,
@@ -48,7 +52,9 @@ from holdfast.engines.database.records import (
     save,
 )
 from holdfast.engines.database.rotate_root import RootPassword
+from holdfast.engines.database.statements import decode_statements, find_account_hosts, render_statements
 from holdfast.engines.database.static_creds import StaticRoles
+from holdfast.engines.database.tls import check_tls
 from holdfast.proto.errors import (
     Conflict,
     FailedPrecondition,
@@ -59,6 +65,9 @@ from holdfast.proto.errors import (
 
 _EXPIRATION_MARGIN_S = 5
 """How long a database user remains valid after its lease expires, to allow for clock skew."""
+
+_PEM_BYTES_MAX = 256 * 1024
+"""Large enough for the CA bundles of cloud providers."""
 
 _CONFIG: Mapping[str, Field] = {
     "plugin_name": Text("The database plugin, such as postgresql-database-plugin.", default=None),
@@ -76,10 +85,38 @@ _CONFIG: Mapping[str, Field] = {
     "max_idle_connections": Integer("Accepted for compatibility with Vault: idle connections are closed soon."),
     "max_connection_lifetime": Text("Accepted for compatibility with Vault, and ignored.", default=None),
     "password_authentication": Text(
-        "How passwords are sent to PostgreSQL. Only password is supported: the server hashes it.",
-        choices=("password",),
+        "How new passwords are sent to PostgreSQL. With scram-sha-256 they are hashed first, so that they cannot"
+        " appear in the server's log.",
+        choices=("password", SCRAM),
         default=None,
     ),
+    "tls_ca": Text(
+        "The CA certificates that verify the server, in PEM. Makes TLS mandatory.",
+        bytes_max=_PEM_BYTES_MAX,
+        default=None,
+    ),
+    "tls_certificate_key": Text(
+        "A client certificate and its private key, in PEM. It is never returned.",
+        bytes_max=_PEM_BYTES_MAX,
+        secret=True,
+        default=None,
+    ),
+    "tls_certificate": Text(
+        "A client certificate in PEM, whose key is in private_key.", bytes_max=_PEM_BYTES_MAX, default=None
+    ),
+    "private_key": Text(
+        "The private key of tls_certificate, in PEM. It is never returned.",
+        bytes_max=_PEM_BYTES_MAX,
+        secret=True,
+        default=None,
+    ),
+    "tls_server_name": Text(
+        "For MySQL: the name in the server's certificate, if it differs from the host in the URL.",
+        pattern=r"[\w:-]{1,63}(\.[\w-]{1,63})*",
+        rule="a host name or an IP address",
+        default=None,
+    ),
+    "tls_skip_verify": Boolean("For MySQL: do not verify the server's certificate against tls_ca.", default=None),
 }
 _ROLE: Mapping[str, Field] = {
     "db_name": Text("The name of the connection under config/.", default=None),
@@ -107,6 +144,9 @@ class _Connections(Folder[Config]):
             "max_idle_connections",
             "max_connection_lifetime",
             "password_authentication",
+            "tls_ca",
+            "tls_server_name",
+            "tls_skip_verify",
         ):
             if value := getattr(record, setting):
                 details[setting] = value
@@ -194,6 +234,11 @@ class DatabaseEngine:
                 after, next_password=""
             )  # a pending password applies only to the same login
         (await self._connections.driver(after.plugin_name)).check(after.target)
+        if after.target.tls != Tls() or after.password_authentication == SCRAM:
+            level = await view.feature_level()  # earlier versions would ignore these parameters
+            level.require(FeatureLevel.V0_3, "a database connection with TLS parameters or scram-sha-256")
+            await asyncio.to_thread(check_tls, after.target.tls)
+            await self._connections.encode_password(after, "example")  # raises if the driver cannot hash passwords
         if after.username_template:
             usernames.check(after.username_template)
         if not after.verify_connection:
@@ -239,7 +284,7 @@ class DatabaseEngine:
         role = await _ROLES.load(ctx, view)
         config = await connection(view, role.db_name)
         check_allowed(config, role_name)
-        if not role.creation_statements:
+        if not decode_statements(role.creation_statements):
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
         template = config.username_template or (await self._connections.driver(config.plugin_name)).username_template
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
@@ -247,7 +292,8 @@ class DatabaseEngine:
 
         async def make(context: ActContext) -> None:
             expires = context.lease_ends or ctx.now
-            values = {"name": name, "username": name, "password": password, "expiration": _expiration(expires)}
+            encoded = await self._connections.encode_password(config, password)
+            values = {"name": name, "username": name, "password": encoded, "expiration": _expiration(expires)}
             try:
                 await self._connections.run(config, render_statements(role.creation_statements, values), context.until)
             except NothingDone:
@@ -261,12 +307,13 @@ class DatabaseEngine:
                 raise
 
         private = {"username": name, "role": role_name, "db_name": role.db_name}
+        hosts = find_account_hosts(role.creation_statements)
         return Response(
             data={"username": name, "password": password},
             lease=NewLease(
                 ttl_s=min(role.default_ttl, role.max_ttl or role.default_ttl),
                 max_ttl_s=role.max_ttl,
-                private={**private, "revocation_statements": role.revocation_statements},
+                private={**private, "revocation_statements": role.revocation_statements, "hosts": hosts},
             ),
             act=Act(do=make),
         )
@@ -283,7 +330,7 @@ class DatabaseEngine:
     ) -> Mapping[str, HoldfastError | None]:
         """Drop the users of several leases, in one batch per database."""
         outcomes: dict[str, HoldfastError | None] = {}
-        databases: dict[str, tuple[Config, dict[str, Sequence[str]]]] = {}
+        databases: dict[str, tuple[Config, dict[str, Revocation]]] = {}
         leases = {context.private["username"]: context.lease_id for context in contexts}
         for context in contexts:
             private, name = context.private, context.private["username"]
@@ -296,9 +343,11 @@ class DatabaseEngine:
                 )
             else:
                 statements = render_statements(revocation, {"name": name, "username": name})
-                databases.setdefault(private["db_name"], (config, {}))[1][name] = statements
+                # Leases of earlier versions have no hosts.
+                hosts = private.get("hosts") or find_account_hosts(role.creation_statements if role else ())
+                databases.setdefault(private["db_name"], (config, {}))[1][name] = Revocation(statements, hosts)
 
-        async def drop(config: Config, users: Mapping[str, Sequence[str]]) -> None:
+        async def drop(config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]
             try:
                 results = await self._connections.drop(config, users, Deadline(ACT_S))
@@ -311,21 +360,39 @@ class DatabaseEngine:
         await asyncio.gather(*(drop(*database) for database in databases.values()))
         return outcomes
 
-    async def renew(self, context: LeaseContext, view: StorageView) -> None:
-        """Extend a user's validity to the new expiration time of its lease."""
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Extend a user's validity, within the current limits of its role."""
         private = context.private
-        config = await connection(view, private["db_name"])
         role = await find(view, ROLES, private["role"], Role)
-        renewal = (await self._connections.driver(config.plugin_name)).renewal
-        name, expires = private["username"], context.ends or context.now
+        if role is None:
+            raise RenewalRejected("the lease's role no longer exists: request credentials from another role")
+        config = await find(view, CONFIG, private["db_name"], Config)
+        if config is None or not is_allowed(config, private["role"]):
+            raise RenewalRejected(
+                "the lease's connection no longer exists or no longer allows its role: see allowed_roles in"
+                " config/<name>"
+            )
+        terms = limit_renewal(context, role.default_ttl, role.max_ttl)
+        expires = context.ends or context.now
+        if terms.ttl_s:
+            expires = min(expires, context.now + timedelta(seconds=terms.ttl_s))
+        if terms.max_ttl_s:
+            expires = min(expires, context.issued + timedelta(seconds=terms.max_ttl_s))
+        name = private["username"]
         values = {"name": name, "username": name, "expiration": _expiration(expires)}
-        statements = render_statements((role and role.renew_statements) or (renewal,) if renewal else (), values)
-        if statements:
+        default = (await self._connections.driver(config.plugin_name)).renewal
+        if statements := render_statements(role.renew_statements, values, default=default):
             await self._changed(config, statements)
+        # The lease must not outlast the user's validity, even if the role's default TTL was raised.
+        return msgspec.structs.replace(terms, ttl_s=max(1, int((expires - context.now).total_seconds())))
+
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report unverified connections, and static roles that their connection does not allow."""
+        return diagnose_mount(self._connections, view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or a root password."""
-        return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
+        return await do_first_due(context, view, {STATIC: self._static.rotate_if_due, CONFIG: self._root.run_step})
 
     async def _changed(self, config: Config, texts: Sequence[str]) -> None:
         try:

@@ -3,102 +3,140 @@
 from __future__ import annotations
 
 import contextlib
-import re
-import ssl
 from collections.abc import Mapping, Sequence
 from typing import Any
-from urllib.parse import parse_qs
 
 import pymysql
-from pymysql.constants import CLIENT
 
-from holdfast.common.tls import client_context, describe_failure
-from holdfast.core.plugin.acting import ACT_S, Deadline, NothingDone, Threads
-from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
+from holdfast.core.plugin.acting import Deadline, NothingDone, Threads
+from holdfast.engines.database import mysql_lockout as lockout
+from holdfast.engines.database.driver import Revocation, Target, report_open_sessions
+from holdfast.engines.database.mysql_connections import connect, error_number, parse_dsn
+from holdfast.engines.database.statements import split_statements
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
-
-_URL = re.compile(r"(?P<user>[^:]*):(?P<password>.*)@tcp\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?")
-
-_LOGIN_ERRORS = (1044, 1045, 1698)
 
 _NO_EFFECT_ERRORS = (1044, 1045, 1064, 1142, 1227, 1396, 1819)
 """Error numbers that guarantee that the statement had no effect: permissions, syntax, unknown user, weak password.
 After any other error, including a lost connection, the statement may have taken effect.
 """
 
-_SESSION = f"SET SESSION wait_timeout = {ACT_S:.0f}, lock_wait_timeout = {ACT_S:.0f}"
-"""Makes the server close the session of an unresponsive node, so that its statements cannot take effect later."""
+_NO_GRANT_ERRORS = (1141, 1147, 1403)
+"""A revoked privilege does not exist, as after an earlier attempt that stopped partway."""
+
+_NO_ACCOUNT_ERRORS = (1133, 1269, 1396, 1962, 3162, 3523)
+
+_QUOTED = (
+    r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--\s|#)[^\n]*|/\*.*?\*/"""
+    r"|(?i:\bBEGIN\s+NOT\s+ATOMIC\b.*\bEND\b|\bIF\b[^;]*\bTHEN\b.*\bEND\s+IF\b)"
+)
+"""Strings, comments and MariaDB's compound statements, which all may contain semicolons."""
 
 
 class MysqlDriver:
     """The Driver for MySQL. Account statements commit immediately, so a later failure does not roll them back."""
 
-    username_template = (
-        '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time)'
-        " | truncate 32 }}"
-    )
     renewal = ""
     rotation = "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"
 
-    def __init__(self) -> None:
+    def __init__(self, username_template: str) -> None:
+        self.username_template = username_template
         self._threads = Threads("mysql")
 
     def check(self, target: Target) -> None:
-        _parameters(target)
+        parse_dsn(target)
+
+    def verifies_server(self, target: Target) -> bool:
+        return parse_dsn(target).tls == "true"
+
+    def hash_password(self, password: str) -> str:  # noqa: ARG002
+        raise InvalidArgument(
+            "password_authentication=scram-sha-256 applies only to PostgreSQL", field="password_authentication"
+        )
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
         await self._threads(_run, target, texts, until)
 
     async def drop(
-        self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
+        self, target: Target, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
         return await self._threads(_drop, target, users, until)
 
 
-DRIVER = MysqlDriver()
+DRIVER = MysqlDriver(
+    '{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time)'
+    " | truncate 32 }}"
+)
+LEGACY_DRIVER = MysqlDriver('{{ printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16 }}')
+"""For servers that limit user names to 16 characters."""
 
 
-def _drop(target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -> Mapping[str, HoldfastError | None]:
+def _drop(target: Target, users: Mapping[str, Revocation], until: Deadline) -> Mapping[str, HoldfastError | None]:
     outcomes: dict[str, HoldfastError | None] = {}
-    with contextlib.closing(_connect(target, until)) as connection, connection.cursor() as cursor:
+    with contextlib.closing(connect(target, until)) as connection, connection.cursor() as cursor:
         try:
-            cursor.execute(_SESSION)
-            cursor.execute("SELECT user, host FROM mysql.user WHERE user IN %s", (list(users),))
-            drop_statements: dict[str, list[str]] = {}
-            for account in cursor.fetchall():
-                drop_statements.setdefault(account[0], []).append(cursor.mogrify("DROP USER IF EXISTS %s@%s", account))
+            lockout.kill_sessions(cursor, users)  # first, because a session can hold locks on the account tables
+            accounts = lockout.lock_accounts(cursor, users)
+            connected = lockout.kill_sessions(cursor, users, await_logins=True)
+            if not lockout.can_see_sessions(cursor):
+                report_open_sessions("PROCESS and CONNECTION_ADMIN")  # only logged: there may be no sessions
         except pymysql.Error as error:
             raise _statement_error(error) from None
-        for name, statements in users.items():
+        for name, revocation in users.items():
             try:
-                for text in (statements or drop_statements[name]) if name in drop_statements else ():
-                    until.remaining_s()
-                    cursor.execute(text)
-                    while cursor.nextset():
-                        pass
-                outcomes[name] = None
-            except Unavailable:
+                _clean_up(cursor, name, revocation.statements, accounts.get(name), until)
+                outcomes[name] = report_open_sessions("CONNECTION_ADMIN") if name in connected else None
+            except Unavailable:  # the deadline has passed
                 if outcomes:
                     break
                 raise
+            except FailedPrecondition as error:
+                outcomes[name] = error
             except pymysql.Error as error:
                 outcomes[name] = _statement_error(error)
                 if not connection.open:
                     break
+                connection.rollback()
+        if connection.open:
+            with contextlib.suppress(pymysql.Error):  # for a server that could not lock the accounts
+                lockout.kill_sessions(cursor, users)
     return outcomes
 
 
+def _clean_up(cursor: Any, name: str, texts: Sequence[str], hosts: Sequence[str] | None, until: Deadline) -> None:
+    """Run a user's revocation statements one by one, or drop its accounts. hosts: those of its accounts, if known."""
+    if not texts and hosts is None:
+        raise FailedPrecondition(
+            "the user's accounts cannot be found: grant SELECT on mysql.user to the administrator, or set"
+            " revocation_statements"
+        )
+    drops = [cursor.mogrify("DROP USER %s@%s", (name, host)) for host in hosts or ()]
+    missing_account = None
+    for statement in split_statements(texts, _QUOTED) or drops:
+        until.remaining_s()
+        try:
+            cursor.execute(statement)
+            while cursor.nextset():
+                pass
+        except pymysql.Error as error:
+            if error_number(error) in _NO_ACCOUNT_ERRORS:
+                missing_account = error
+            elif error_number(error) not in _NO_GRANT_ERRORS:
+                raise
+    # A missing account is the goal, unless the statements name the wrong host and the real account remains.
+    if missing_account and hosts and lockout.lock_accounts(cursor, {name: Revocation(hosts=hosts)})[name]:
+        raise missing_account
+
+
 def _run(target: Target, texts: Sequence[str], until: Deadline) -> None:
-    with contextlib.closing(_connect(target, until)) as connection, connection.cursor() as cursor:
+    with contextlib.closing(connect(target, until)) as connection, connection.cursor() as cursor:
         may_have_applied = False  # whether a statement took effect, or may have
         try:
-            cursor.execute(_SESSION)
             for text in texts:
                 until.remaining_s()
                 try:
                     cursor.execute(text)
                 except pymysql.Error as error:
-                    may_have_applied = may_have_applied or _error_number(error) not in _NO_EFFECT_ERRORS
+                    may_have_applied = may_have_applied or error_number(error) not in _NO_EFFECT_ERRORS
                     raise
                 may_have_applied = True
                 while cursor.nextset():
@@ -107,79 +145,9 @@ def _run(target: Target, texts: Sequence[str], until: Deadline) -> None:
             raise _statement_error(error) if may_have_applied else NothingDone(_statement_error(error)) from None
 
 
-def _connect(target: Target, until: Deadline) -> Any:
-    """Open a connection, trying each password. Raises NothingDone."""
-    parameters = _parameters(target)
-    failure: HoldfastError = FailedPrecondition("the connection has no password: write it to config/<name>")
-    for password in target.passwords:
-        remaining_s = max(1, int(until.remaining_s()))
-        limits = {"connect_timeout": remaining_s, "read_timeout": remaining_s, "write_timeout": remaining_s}
-        login_password = parameters["password"].replace(PASSWORD, password)
-        try:
-            return pymysql.connect(**{**parameters, **limits, "password": login_password})
-        except pymysql.Error as error:
-            refused = bool(error.args) and error.args[0] in _LOGIN_ERRORS
-            failure = _connection_error(error, refused=refused)
-            if not refused:
-                break
-    raise NothingDone(failure)
-
-
-def _parameters(target: Target) -> dict[str, Any]:
-    """Parse the DSN into PyMySQL arguments, leaving the password placeholder in place. Raises InvalidArgument."""
-    dsn = _URL.fullmatch(target.url)
-    if dsn is None:
-        raise InvalidArgument(
-            "connection_url is not a valid MySQL DSN: use {{username}}:{{password}}@tcp(host:3306)/",
-            field="connection_url",
-        )
-    host, _, port = dsn["address"].rpartition(":") if ":" in dsn["address"] else (dsn["address"], "", "3306")
-    options = {name: values[-1] for name, values in parse_qs(dsn["more"] or "").items()}
-    tls = options.pop("tls", "")
-    if options or tls not in ("", "false", "true", "skip-verify", "preferred") or not port.isdecimal():
-        raise InvalidArgument(
-            "connection_url supports only the option tls, with true, skip-verify, preferred or false, and a"
-            " numeric port",
-            field="connection_url",
-        )
-    return {
-        "host": host.strip("[]"),
-        "port": int(port),
-        "user": dsn["user"].replace(USERNAME, target.username),
-        "password": dsn["password"],
-        "database": dsn["database"] or None,
-        "charset": "utf8mb4",
-        "autocommit": True,
-        "client_flag": CLIENT.MULTI_STATEMENTS,  # the server splits the statements
-        "ssl_disabled": tls == "false",
-        "ssl": _tls(verified=tls == "true") if tls in ("true", "skip-verify") else None,  # None: opportunistic
-        "local_infile": False,
-    }
-
-
-def _tls(*, verified: bool) -> ssl.SSLContext:
-    context = client_context()
-    if not verified:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
-
-
-def _connection_error(error: Any, *, refused: bool) -> HoldfastError:
-    if refused:
-        return FailedPrecondition("the database rejected the username or password")
-    name = describe_failure(error)
-    return Unavailable(
-        f"the database cannot be reached ({name}): check the address in connection_url and that the server is running"
-    )
-
-
-def _error_number(error: Any) -> int:
-    return error.args[0] if error.args and isinstance(error.args[0], int) else 0
-
-
 def _statement_error(error: Any) -> HoldfastError:
     """Translate a statement's error, using only its number because the message may quote the statement."""
-    number = _error_number(error)
+    number = error_number(error)
     if number in (0, 1205, 2006, 2013):
         return Unavailable(f"the database aborted the operation (error {number}): check its log, then retry")
     return FailedPrecondition(f"the database rejected a statement (error {number}): check the role's statements")

@@ -15,10 +15,12 @@ import msgspec
 
 from holdfast.core.plugin import Field, StorageView, records
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
-from holdfast.engines.database.driver import Target
+from holdfast.engines.database.driver import Target, Tls
 from holdfast.proto.errors import InvalidArgument
 
 CONFIG, ROLES, STATIC = "config", "roles", "static-roles"
+
+SCRAM = "scram-sha-256"
 
 STATEMENTS_BYTES_MAX = 8 * 1024
 """The maximum total size of one statements parameter. Revocation statements are also stored with every lease."""
@@ -42,12 +44,23 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     max_connection_lifetime: str = ""
     password_authentication: str = ""
     next_password: str = ""
+    tls_ca: str = ""
+    tls_certificate_key: str = ""
+    tls_certificate: str = ""
+    private_key: str = ""
+    tls_server_name: str = ""
+    tls_skip_verify: bool = False
 
     @property
     def target(self) -> Target:
         """The address and credentials to connect with."""
         passwords = (self.password, self.next_password) if self.next_password else (self.password,)
-        return Target(self.connection_url, self.username, passwords)
+        certificate, key = (
+            self.tls_certificate_key or self.tls_certificate,
+            self.tls_certificate_key or self.private_key,
+        )
+        tls = Tls(self.tls_ca, certificate, key, self.tls_server_name, self.tls_skip_verify)
+        return Target(self.connection_url, self.username, passwords, tls)
 
     def __repr__(self) -> str:
         return "<Config>"

@@ -5,10 +5,11 @@ from __future__ import annotations
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
-from holdfast.engines.database.driver import PASSWORD, SQL_QUOTE_CHARACTERS, is_sql_safe, render_statements
+from holdfast.engines.database.driver import PASSWORD
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import CONFIG, Config, connection
+from holdfast.engines.database.statements import SQL_QUOTE_CHARACTERS, is_sql_safe
 from holdfast.proto.errors import FailedPrecondition
 
 
@@ -35,6 +36,4 @@ class RootPassword:
         return self._rotation.begin(ctx, view, ctx.fields["name"], config, await new_password(ctx, config))
 
     async def _set(self, config: Config, password: str, until: Deadline) -> None:
-        texts = config.root_rotation_statements or ((await self._connections.driver(config.plugin_name)).rotation,)
-        values = {"name": config.username, "username": config.username, "password": password}
-        await self._connections.run(config, render_statements(texts, values), until)
+        await self._connections.set_password(config, config.username, password, config.root_rotation_statements, until)

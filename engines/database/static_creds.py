@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -25,7 +27,6 @@ from holdfast.core.plugin.helpers.credentials import schedule, static_roles
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.engines.database.driver import SQL_QUOTE_CHARACTERS, is_sql_safe, render_statements
 from holdfast.engines.database.drivers import Connections, check_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
@@ -37,6 +38,7 @@ from holdfast.engines.database.records import (
     connection,
     find,
 )
+from holdfast.engines.database.statements import SQL_QUOTE_CHARACTERS, is_sql_safe
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _PERIOD_S_MIN, _WINDOW_S_MIN = 5, 3600
@@ -91,6 +93,26 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
                 captures=self.captures,
             ),
         )
+
+    async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Return the user's current credentials, if the connection still allows the role."""
+        await self._allowed_connection(ctx.fields["name"], view, await self.load(ctx, view))
+        return await super().creds(ctx, view)
+
+    async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Rotate the password now, if the connection still allows the role."""
+        await self._allowed_connection(ctx.fields["name"], view, await self.load(ctx, view))
+        return await super().rotate(ctx, view)
+
+    async def rotate_if_due(self, context: PeriodicContext, view: StorageView, name: str) -> None:
+        """Run one due step of a scheduled rotation. It fails while the connection does not allow the role."""
+        rotation = dataclasses.replace(self._rotation, system=partial(self._allowed_connection, name))
+        await rotation.run_step(context, view, name)
+
+    async def _allowed_connection(self, name: str, view: StorageView, role: StaticRole) -> Config:
+        config = await self._system(view, role)
+        check_allowed(config, name)
+        return config
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """List the static roles, with the error of each role whose rotation is failing."""
@@ -160,9 +182,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         *,
         again: datetime | None,  # noqa: ARG002
     ) -> None:
-        texts = role.rotation_statements or ((await self._connections.driver(system.plugin_name)).rotation,)
-        values = {"name": role.username, "username": role.username, "password": password}
-        await self._connections.run(system, render_statements(texts, values), until)
+        await self._connections.set_password(system, role.username, password, role.rotation_statements, until)
 
 
 def _new_role(sent: Mapping[str, Any]) -> StaticRole:

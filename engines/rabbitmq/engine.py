@@ -33,7 +33,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -217,6 +217,13 @@ class RabbitmqEngine:
             lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private={"username": user}),
             act=Act(do=make),
         )
+
+    async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
+        """Renew a lease within the current lease configuration, if its role still exists."""
+        if await find(view, f"{_ROLES.path}/{context.path.removeprefix('creds/')}", Role) is None:
+            raise RenewalRejected("the lease's role no longer exists: request credentials from another role")
+        lease = await find(view, LEASE, LeaseConfig) or LeaseConfig(ttl=0, max_ttl=0)
+        return limit_renewal(context, lease.ttl, lease.max_ttl)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the lease's user, if it exists."""

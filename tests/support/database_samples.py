@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.database import DatabaseEngine
-from holdfast.engines.database.driver import Target
+from holdfast.engines.database.driver import Revocation, Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 
@@ -23,6 +23,12 @@ class FakeDriver:
         if not target.url:
             raise InvalidArgument("there is no URL", field="connection_url")
 
+    def verifies_server(self, target: Target) -> bool:
+        return bool(target.tls.ca)
+
+    def hash_password(self, password: str) -> str:
+        return f"hash-of-{password}"
+
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
         until.remaining_s()
         for verb, name, *password in (text.split() for text in texts):
@@ -34,10 +40,10 @@ class FakeDriver:
                 [self.users[name]] = password
 
     async def drop(
-        self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline
+        self, target: Target, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        for name, texts in users.items():
-            await self.run(target, texts or [f"drop {name}"], until)
+        for name, revocation in users.items():
+            await self.run(target, revocation.statements or [f"drop {name}"], until)
         return dict.fromkeys(users)
 
 

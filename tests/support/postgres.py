@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import psycopg
+from support.database_certificates import Certificates
 from support.prerequisites import require
 
 from holdfast.benchmarks.processes import family
@@ -34,15 +35,14 @@ class Postgres:
         if self._user:
             shutil.chown(folder, self._user)
         if tls:
-            subprocess.run(
-                ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
-                 "-days", "2", "-subj", "/CN=localhost", "-keyout", f"{folder}/key", "-out", f"{folder}/certificate"],
-                user=self._user, check=True, capture_output=True,
-            )  # fmt: skip
+            self.certificates = Certificates(folder, self._user)
         self._run(
             "initdb", "--no-sync", "--auth=scram-sha-256", f"--username={ADMIN}", f"--pwfile={folder}/password",
             "--locale=C", "--encoding=UTF8", f"--pgdata={folder}/data",
         )  # fmt: skip
+        if tls:  # the user "client" logs in with its certificate
+            rules = folder / "data/pg_hba.conf"
+            rules.write_text("hostssl all client samenet cert\n" + rules.read_text())
 
     @property
     def url(self) -> str:
@@ -57,8 +57,11 @@ class Postgres:
 
     def start(self) -> None:
         options = f"-p {self.port} -c listen_addresses={self._address} -c unix_socket_directories= -c fsync=off"
+        options += " -c max_prepared_transactions=2"
         if self._tls:
-            options += f" -c ssl=on -c ssl_cert_file={self._folder}/certificate -c ssl_key_file={self._folder}/key"
+            options += (
+                " -c ssl=on -c ssl_ca_file=../ca.crt -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key"
+            )
         self._run("pg_ctl", "start", "-w", "-D", f"{self._folder}/data", "-l", f"{self._folder}/log", "-o", options)
 
     def stop(self) -> None:
@@ -74,11 +77,16 @@ class Postgres:
                 ticks += sum(map(int, own[11:15]))
         return ticks / os.sysconf("SC_CLK_TCK")
 
+    def connect(self, user: str = ADMIN, password: str = PASSWORD, database: str = "postgres") -> psycopg.Connection:
+        """Open a session without TLS. Raises OperationalError if the user may not log in."""
+        return psycopg.connect(
+            host=self._address, port=self.port, dbname=database, user=user, password=password, sslmode="disable",
+            autocommit=True,
+        )  # fmt: skip
+
     def sql(self, text: str, *, user: str = ADMIN, password: str = PASSWORD) -> Sequence[tuple[object, ...]]:
         """What a user gets. Raises OperationalError for one who may not log in."""
-        with psycopg.connect(
-            host=self._address, port=self.port, dbname="postgres", user=user, password=password, autocommit=True
-        ) as connection:
+        with self.connect(user, password) as connection:
             cursor = connection.execute(text.encode())
             return cursor.fetchall() if cursor.description else ()
 

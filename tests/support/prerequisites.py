@@ -24,6 +24,7 @@ _FILES = {
     "softhsm2": [
         Path(folder, "libsofthsm2.so") for folder in ("/usr/lib/softhsm", "/usr/lib64/pkcs11", "/usr/local/lib/softhsm")
     ],
+    "mysql-server": [_VENV / "mysql/bin/mysqld"],  # on Debian, mysqld in PATH is MariaDB
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "vault-client-go": [_VENV / "vault-client-go"],
     "terraform-provider-vault": [_VENV / "terraform/plugins"],

@@ -13,10 +13,11 @@ from support.database_samples import FakeDriver
 from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.conformance.trial import Randomness
 from holdfast.core.plugin.helpers.credentials import schedule, usernames
-from holdfast.engines.database.driver import Target, redact_url, render_statements
+from holdfast.engines.database.driver import Target, redact_url
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.postgresql import PostgresDriver
 from holdfast.engines.database.records import StaticRole
+from holdfast.engines.database.statements import render_statements
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 WEDNESDAY = datetime(2026, 12, 23, 13, 35, 41, tzinfo=UTC)

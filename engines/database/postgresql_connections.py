@@ -1,0 +1,201 @@
+"""Connections to PostgreSQL: URL parsing, TLS, login and pooling."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncIterator
+from typing import Any
+from urllib.parse import unquote
+
+import psycopg
+from psycopg import conninfo, errors, pq
+
+from holdfast.common.memory_file import memory_file
+from holdfast.core.plugin.acting import Deadline, NothingDone
+from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+
+_PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
+"""Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
+
+_FORBIDDEN_OPTIONS = ("service", "servicefile", "passfile")
+"""Forbidden URL options: they name local files that could redirect the connection."""
+
+_LIBPQ_OPTIONS = {option.keyword.decode() for option in pq.Conninfo.get_defaults()} | {*_FORBIDDEN_OPTIONS}
+
+_GO_DRIVER_OPTIONS = (
+    "default_query_exec_mode",
+    "description_cache_capacity",
+    "prefer_simple_protocol",
+    "statement_cache_capacity",
+    "statement_cache_mode",
+)
+"""URL options that tune the client library of Vault. They have no meaning here."""
+
+_URL_OPTION = re.compile(r"([\w.]+)=([^&]*)&?")
+_KEYWORD_OPTION = re.compile(r"([\w.]+)\s*=\s*('(?:[^'\\]|\\.)*'|\S*)")
+
+_TLS_REASONS = (
+    "certificate verify failed",
+    "does not match host name",
+    "server does not support SSL",
+    "root certificate file",
+)
+"""Phrases of libpq that an error may repeat. The rest of its text can quote the connection URL."""
+
+_IDLE_TIMEOUT_S = 5.0
+
+
+class ConnectionPool:
+    """A pool of recently used connections. Connecting costs more than creating a user."""
+
+    def __init__(self) -> None:
+        self._idle: dict[Target, list[tuple[asyncio.AbstractEventLoop, Any]]] = {}
+
+    @contextlib.asynccontextmanager
+    async def connection(self, target: Target, until: Deadline, *, reconnect: bool = False) -> AsyncIterator[Any]:
+        """Provide an idle connection, or a new one with `reconnect`. Close it on any exception. Raises NothingDone."""
+        connection = None if reconnect else await self._take(target)
+        if connection is None:
+            connection = await connect(target, until)
+        try:
+            yield connection
+        except BaseException:
+            connection.pgconn.finish()
+            raise
+        loop = asyncio.get_running_loop()
+        self._idle.setdefault(target, []).append((loop, connection))
+        loop.call_later(_IDLE_TIMEOUT_S, self._close_if_idle, target, (loop, connection))
+
+    async def _take(self, target: Target) -> Any:
+        """Return a working connection with its session state reset, or None if the pool has none."""
+        loop = asyncio.get_running_loop()
+        while idle := self._idle.get(target):
+            owner_loop, connection = idle.pop()
+            try:
+                if owner_loop is loop:
+                    await connection.execute(b"DISCARD ALL")
+                    return connection
+            except errors.Error:
+                pass  # the server has closed it
+            except BaseException:
+                connection.pgconn.finish()
+                raise
+            connection.pgconn.finish()
+        return None
+
+    def _close_if_idle(self, target: Target, entry: tuple[asyncio.AbstractEventLoop, Any]) -> None:
+        idle = self._idle.get(target, [])
+        if entry in idle:
+            idle.remove(entry)
+            entry[1].pgconn.finish()
+        if not idle:
+            self._idle.pop(target, None)
+
+
+async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
+    """Open a connection, trying each password. overrides: libpq parameters. Raises NothingDone."""
+    tls = target.tls
+    with contextlib.ExitStack() as files:
+        for option, pem in (("sslrootcert", tls.ca), ("sslcert", tls.certificate), ("sslkey", tls.private_key)):
+            if pem:
+                overrides[option] = files.enter_context(memory_file(pem.encode()))
+        for number, password in enumerate(target.passwords, 1):
+            parameters = {**parse_url(target, password), **overrides}
+            remaining_s = max(1, int(until.remaining_s()))
+            parameters["connect_timeout"] = min(remaining_s, int(parameters.get("connect_timeout", 0)) or remaining_s)
+            try:
+                return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
+            except errors.Error as error:
+                if number == len(target.passwords) or not _may_be_login_failure(error):
+                    raise NothingDone(_connection_error(error)) from None
+    raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
+
+
+def parse_url(target: Target, password: str) -> dict[str, Any]:
+    """Parse the URL into libpq connection parameters. Raises InvalidArgument."""
+    url, values = target.url, {USERNAME: target.username, PASSWORD: password}
+    for placeholder, mark in _PLACEHOLDER_TOKENS.items():
+        url = url.replace(placeholder, mark)
+    try:
+        parameters = _to_parameters(url)
+    except errors.Error:  # its message quotes the URL
+        raise InvalidArgument(
+            "connection_url is not a valid PostgreSQL URL: use"
+            " postgresql://{{username}}:{{password}}@host:5432/database",
+            field="connection_url",
+        ) from None
+    for name, value in parameters.items():
+        for placeholder, mark in _PLACEHOLDER_TOKENS.items():
+            value = str(value).replace(mark, values[placeholder])
+        parameters[name] = value
+    if not (parameters.get("host") or parameters.get("hostaddr")):
+        raise InvalidArgument("connection_url names no host", field="connection_url")
+    if used := [name for name in _FORBIDDEN_OPTIONS if name in parameters]:
+        raise InvalidArgument(
+            f"connection_url must not contain {used[0]}: write the values themselves into the URL",
+            field="connection_url",
+        )
+    if not re.fullmatch(r"[0-9]{1,9}", parameters.get("connect_timeout", "0")):
+        raise InvalidArgument("connect_timeout in connection_url must be a number of seconds", field="connection_url")
+    if target.tls.ca and parameters.setdefault("sslmode", "verify-full") in ("disable", "allow", "prefer"):
+        raise InvalidArgument(
+            "tls_ca is set, but sslmode in connection_url allows connections without TLS: use sslmode=verify-full",
+            field="connection_url",
+        )
+    return {"application_name": "holdfast", **parameters, "gssencmode": "disable"}
+
+
+def _to_parameters(url: str) -> dict[str, Any]:
+    """Parse a URL or a keyword string. As in Vault, unknown options are server settings, such as search_path."""
+    with contextlib.suppress(errors.Error):
+        return conninfo.conninfo_to_dict(url)
+    is_url, settings = url.startswith(("postgres://", "postgresql://")), []
+
+    def extract_setting(option: re.Match[str]) -> str:
+        name, value = option.groups()
+        if name in _LIBPQ_OPTIONS or name.startswith("ssl"):  # a misspelled TLS option must not reach the server
+            return option[0]
+        if name not in _GO_DRIVER_OPTIONS:
+            value = unquote(value.replace("+", " ")) if is_url else re.sub(r"\\(.)|^'|'$", r"\1", value)
+            settings.append(f"-c {name}=" + re.sub(r"([\s\\])", r"\\\1", value))
+        return ""
+
+    if is_url:
+        address, _, query = url.partition("?")
+        url = f"{address}?{_URL_OPTION.sub(extract_setting, query)}".rstrip("?&")
+    else:
+        url = _KEYWORD_OPTION.sub(extract_setting, url)
+    parameters: dict[str, Any] = conninfo.conninfo_to_dict(url)
+    if settings:
+        parameters["options"] = " ".join([parameters.get("options", ""), *settings]).strip()
+    return parameters
+
+
+def _may_be_login_failure(error: Any) -> bool:
+    """Return whether a connection error may be an authentication failure, so that the next password should be tried.
+
+    The library reports no error code while connecting, and the server's message may be in any language, so every
+    connection failure other than a timeout counts.
+    """
+    return "connection to server" in str(error) and not isinstance(error, errors.ConnectionTimeout)
+
+
+def _connection_error(error: Any) -> HoldfastError:
+    text = str(error)
+    if isinstance(error, errors.ConnectionTimeout):
+        return Unavailable("the database does not respond: check the host and port in connection_url, and the firewall")
+    reason = next((f" ({reason})" for reason in _TLS_REASONS if reason in text), "")
+    if reason or "SSL" in text:
+        return FailedPrecondition(
+            f"the TLS handshake with the database failed{reason}: check sslmode in connection_url"
+        )
+    if "FATAL" in text and ("password" in text or "authentication" in text):
+        return FailedPrecondition("the database rejected the username or password")
+    if "FATAL" in text:
+        return FailedPrecondition("the database rejected the connection: check its log and connection_url")
+    return Unavailable(
+        "the database cannot be reached: check the host and port in connection_url and that the server is running"
+    )

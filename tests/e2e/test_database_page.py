@@ -1,0 +1,58 @@
+"""Runs every example of the database engine's page against real servers."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from support.mysql import mysql_server
+from support.postgres import postgres
+from support.running import running_cluster
+
+PAGE = Path(__file__).resolve().parents[2] / "docs/secrets-engines/database.md"
+
+
+@pytest.mark.slow
+def test_the_examples_of_the_database_page_work_as_typed(tmp_path: Path) -> None:
+    with postgres(tls=True) as postgresql, mysql_server("mysql") as mysql, running_cluster(1) as running:
+        postgresql.sql("CREATE DATABASE mydb")
+        with postgresql.connect(database="mydb") as session:
+            session.execute("CREATE TABLE things (name text)")
+        (tmp_path / "postgres-ca.pem").write_text(postgresql.certificates.read("ca.crt"))
+        (tmp_path / "mysql-ca.pem").write_text(mysql.certificates.read("ca.crt"))
+        environment = os.environ | {
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "HOME": str(tmp_path),
+            "HOLDFAST_ADDR": running.cluster.nodes[0].api_address,
+            "HOLDFAST_CACERT": str(running.cluster.ca_file),
+            "HOLDFAST_TOKEN": running.token,
+        }
+        page = (
+            PAGE.read_text()
+            .replace("postgres.company.com:5432", f"127.0.0.1:{postgresql.port}")
+            .replace("mysql.company.com:3306", f"127.0.0.1:{mysql.port}")
+            .replace("vault-admin", "page-admin")  # the test server's superuser has that name
+        )
+        assert "company.com" not in page
+        output = ""
+        for language, block in re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL):
+            if language == "sh":
+                shell = subprocess.run(
+                    ["bash", "-e", "-c", block],
+                    cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120, check=False,
+                )  # fmt: skip
+                assert shell.returncode == 0, f"{block}\n{shell.stderr}"
+                output += shell.stdout
+            elif block.startswith("-- as a PostgreSQL"):
+                with postgresql.connect(database="mydb") as session:
+                    session.execute(block.encode())
+            elif block.startswith("-- as a MySQL"):
+                mysql.sql(block)
+            else:
+                (tmp_path / block.split()[1]).write_text(block)
+        [user] = postgresql.users()
+        assert user in output
+        assert "v-root-shop-" in output
+        assert not mysql.users()

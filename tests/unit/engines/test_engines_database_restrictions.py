@@ -1,0 +1,131 @@
+"""Changes to a database or RabbitMQ role apply to its existing leases and passwords."""
+
+import base64
+import json
+from typing import Any
+
+import pytest
+from support.database_rig import DatabaseRig
+from support.database_samples import FakeDriver
+from support.mounted_rig import MountedRig
+from support.rabbitmq_samples import FakeBroker
+
+from holdfast.engines.database.drivers import Connections
+from holdfast.engines.database.statements import decode_statements, find_account_hosts
+from holdfast.engines.rabbitmq import RabbitmqEngine
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.batch import Batch, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+
+CONFIG = {"plugin_name": "fake", "connection_url": "fake://db", "allowed_roles": "*"}
+STATIC = {"db_name": "db", "username": "app", "rotation_period": "1h"}
+
+
+async def database(driver: FakeDriver | None = None) -> DatabaseRig:
+    rig = await DatabaseRig(Connections({"fake": driver or FakeDriver()})).start(db=CONFIG)
+    role = {"db_name": "db", "creation_statements": "make {{name}} {{password}}", "default_ttl": "1h", "max_ttl": "24h"}
+    await rig.ask("update", "database/roles/web", role)
+    return rig
+
+
+async def rabbitmq() -> MountedRig:
+    return await MountedRig(RabbitmqEngine(FakeBroker())).begin(
+        {
+            "config/connection": {"connection_uri": "https://127.0.0.1:1", "username": "engine", "password": "x"},
+            "config/lease": {"ttl": "1h", "max_ttl": "24h"},
+            "roles/web": {"tags": "management"},
+        }
+    )
+
+
+async def renew(rig: MountedRig, lease_id: str, **parameters: Any) -> int:
+    return (await rig.whole("update", "sys/leases/renew", {"lease_id": lease_id, **parameters})).lease_duration_s
+
+
+@pytest.mark.parametrize(
+    ("start", "path", "ttl"),
+    [(database, "database/roles/web", "default_ttl"), (rabbitmq, "rabbitmq/config/lease", "ttl")],
+)
+async def test_renewal_obeys_lowered_ttls_and_a_deleted_role(start: Any, path: str, ttl: str) -> None:
+    rig = await start()
+    old = (await rig.whole("read", f"{rig.engine.type}/creds/web")).lease_id
+    rig.advance(700)
+    recent = (await rig.whole("read", f"{rig.engine.type}/creds/web")).lease_id
+    assert await renew(rig, recent, increment="20h") == 20 * 3600
+    await rig.ask("update", path, {ttl: "5m", "max_ttl": "10m"})
+    assert await renew(rig, recent) == 300
+    assert await renew(rig, recent, increment="20h") == 600
+    with pytest.raises(FailedPrecondition, match="older than the maximum TTL"):
+        await renew(rig, old)
+    await rig.ask("delete", f"{rig.engine.type}/roles/web")
+    with pytest.raises(FailedPrecondition, match="role no longer exists"):
+        await renew(rig, recent)
+
+
+async def test_a_role_that_is_no_longer_allowed_is_not_renewed() -> None:
+    rig = await database()
+    lease_id = (await rig.whole("read", "database/creds/web")).lease_id
+    await rig.ask("update", "database/config/db", {"allowed_roles": "other"})
+    with pytest.raises(FailedPrecondition, match="no longer allows its role"):
+        await renew(rig, lease_id)
+
+
+async def test_a_static_role_that_is_no_longer_allowed_is_not_served_or_rotated_and_is_reported() -> None:
+    driver = FakeDriver()
+    rig = await database(driver)
+    await rig.ask("update", "database/static-roles/app", STATIC)
+    password = driver.users["app"]
+    await rig.ask("update", "database/config/db", {"allowed_roles": "web"})
+    for operation, path in (("read", "static-creds"), ("update", "rotate-role")):
+        with pytest.raises(FailedPrecondition, match="does not allow this role"):
+            await rig.ask(operation, f"database/{path}/app")
+    rig.advance(3700)
+    await rig.work()
+    assert driver.users["app"] == password
+    findings = (await rig.ask("read", "sys/diagnostics"))["findings"]
+    problems = {finding["path"]: finding["problem"] for finding in findings}
+    assert "does not allow the role" in problems["database/static-roles/app"]
+    assert "not verified" in problems["database/config/db"]
+    await rig.ask("update", "database/config/db", {"allowed_roles": "*"})
+    rig.advance(700)
+    await rig.work()
+    assert (await rig.ask("read", "database/static-creds/app"))["password"] == driver.users["app"] != password
+
+
+async def test_an_empty_json_array_selects_the_default_rotation_statement() -> None:
+    driver = FakeDriver()
+    rig = await database(driver)
+    await rig.ask("update", "database/static-roles/app", {**STATIC, "rotation_statements": "[]"})
+    assert (await rig.ask("read", "database/static-creds/app"))["password"] == driver.users["app"]
+
+
+@pytest.mark.parametrize("parameter", [{"tls_server_name": "db"}, {"password_authentication": "scram-sha-256"}])
+async def test_parameters_that_older_nodes_would_ignore_need_the_feature_level(parameter: dict[str, str]) -> None:
+    rig = await database()
+    await rig.node.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", FeatureLevel.V0_2)),)), timeout_s=1)
+    with pytest.raises(FailedPrecondition, match="needs feature level"):
+        await rig.ask("update", "database/config/db", parameter)
+
+
+@pytest.mark.parametrize(
+    ("text", "statements"),
+    [
+        (base64.encodebytes(json.dumps(["A" * 60, " ", "B;C"]).encode()).decode(), ["A" * 60, "B;C"]),
+        ("ROLLBACK", ["ROLLBACK"]),
+        ('["a\\u0000"]', ['["a\\u0000"]']),
+    ],
+)
+def test_statements_are_decoded_only_if_the_result_is_text(text: str, statements: list[str]) -> None:
+    assert decode_statements([text]) == statements
+
+
+@pytest.mark.parametrize(
+    ("text", "hosts"),
+    [
+        ("CREATE USER '{{name}}'@'10.%'; GRANT ALL ON a.* TO `{{name}}`@localhost", ["10.%", "localhost"]),
+        ("create user if not exists '{{username}}' IDENTIFIED BY 'x'", ["%"]),
+        ("CALL create_account('{{name}}')", []),
+    ],
+)
+def test_account_hosts_are_found_in_creation_statements(text: str, hosts: list[str]) -> None:
+    assert find_account_hosts([text]) == hosts
