@@ -90,6 +90,15 @@ _CONFIG: Mapping[str, Field] = {
         choices=("password", SCRAM),
         default=None,
     ),
+    "skip_static_role_import_rotation": Boolean(
+        "The default of skip_import_rotation for new static roles of this connection.", default=None
+    ),
+    "auth_type": Text(
+        "How the engine logs in. Cloud IAM authentication is not supported.",
+        choices=("usernamepassword",),
+        default=None,
+    ),
+    "self_managed": Boolean("Must be false: static roles are rotated by the engine's own user.", default=None),
     "tls_ca": Text(
         "The CA certificates that verify the server, in PEM. Makes TLS mandatory.",
         bytes_max=_PEM_BYTES_MAX,
@@ -158,6 +167,7 @@ class _Connections(Folder[Config]):
             "verify_connection": record.verify_connection,
             "root_credentials_rotate_statements": list(record.root_rotation_statements),
             "password_policy": record.password_policy,
+            "skip_static_role_import_rotation": record.skip_static_role_import_rotation,
         }
 
 
@@ -225,6 +235,12 @@ class DatabaseEngine:
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
         parameters = {key: value for key, value in ctx.data.items() if value is not None}
+        parameters.pop("auth_type", None)
+        if parameters.pop("self_managed", False):
+            raise InvalidArgument(
+                "self_managed is not supported: send the username and password of an administrator",
+                field="self_managed",
+            )
         for required in ("plugin_name", "connection_url"):
             if not parameters.get(required, before is not None and required not in parameters):
                 raise InvalidArgument(f"{required} is missing", field=required)
@@ -239,6 +255,8 @@ class DatabaseEngine:
             level.require(FeatureLevel.V0_3, "a database connection with TLS parameters or scram-sha-256")
             await asyncio.to_thread(check_tls, after.target.tls)
             await self._connections.encode_password(after, "example")  # raises if the driver cannot hash passwords
+        if after.skip_static_role_import_rotation:
+            (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
         if after.username_template:
             usernames.check(after.username_template)
         if not after.verify_connection:

@@ -50,6 +50,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     private_key: str = ""
     tls_server_name: str = ""
     tls_skip_verify: bool = False
+    skip_static_role_import_rotation: bool = False
 
     @property
     def target(self) -> Target:

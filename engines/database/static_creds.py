@@ -158,6 +158,8 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
             raise InvalidArgument(
                 "the engine itself connects as this user: use rotate-root/<name> instead", field="username"
             )
+        if ctx.data["skip_import_rotation"] is None:
+            return config.skip_static_role_import_rotation
         return after.skip_import_rotation
 
     def _account(self, role: StaticRole) -> str:

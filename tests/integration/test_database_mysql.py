@@ -235,7 +235,9 @@ async def test_revocation_ends_open_sessions_and_their_locks(server: MysqlServer
     with closing(server.connect(**login)) as session, session.cursor() as cursor:
         cursor.execute("SET PASSWORD = 'own'" if server.product == "mysql" else "SET PASSWORD = PASSWORD('own')")
         cursor.execute("LOCK TABLES mysql.db READ")
-        await revoke(rig, lease_id)
+        with capture_logs() as logs:
+            await revoke(rig, lease_id)
+        assert "database_sessions_not_terminated" not in [line["event"] for line in logs]
         with pytest.raises(pymysql.OperationalError):
             cursor.execute("SELECT 1")
     assert not server.users()

@@ -1,5 +1,6 @@
 """Changes to a database or RabbitMQ role apply to its existing leases and passwords."""
 
+import asyncio
 import base64
 import json
 from typing import Any
@@ -10,10 +11,12 @@ from support.database_samples import FakeDriver
 from support.mounted_rig import MountedRig
 from support.rabbitmq_samples import FakeBroker
 
+from holdfast.core.plugin.acting import Deadline
 from holdfast.engines.database.drivers import Connections
+from holdfast.engines.database.records import Config
 from holdfast.engines.database.statements import decode_statements, find_account_hosts
 from holdfast.engines.rabbitmq import RabbitmqEngine
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
@@ -90,6 +93,49 @@ async def test_a_static_role_that_is_no_longer_allowed_is_not_served_or_rotated_
     rig.advance(700)
     await rig.work()
     assert (await rig.ask("read", "database/static-creds/app"))["password"] == driver.users["app"] != password
+
+
+async def test_a_connection_can_skip_the_first_rotation_of_its_static_roles() -> None:
+    driver = FakeDriver()
+    rig = await database(driver)
+    await rig.ask("update", "database/config/db", {"skip_static_role_import_rotation": True})
+    await rig.ask("update", "database/static-roles/app", STATIC)
+    assert driver.users["app"] == "first"
+
+
+@pytest.mark.parametrize("parameter", [{"auth_type": "gcp_iam"}, {"self_managed": True}])
+async def test_unsupported_ways_to_log_in_are_rejected_over_vaults_api(parameter: dict[str, Any]) -> None:
+    rig = await database()
+    with pytest.raises(InvalidArgument, match=next(iter(parameter))):
+        await rig.ask("update", "database/config/db", parameter, lenient=True)
+
+
+async def test_blocked_statements_leave_a_connection_for_revocation(monkeypatch: pytest.MonkeyPatch) -> None:
+    driver, release = FakeDriver(), asyncio.Event()
+    connections = Connections({"fake": driver})
+    config = Config(plugin_name="fake", connection_url="fake://db", max_open_connections=2)
+    monkeypatch.setattr(driver, "run", lambda *_: release.wait())
+    blocked = [asyncio.create_task(connections.run(config, (), Deadline(60))) for _ in range(3)]
+    await asyncio.sleep(0)
+    assert await connections.drop(config, {}, Deadline(2)) == {}
+    release.set()
+    await asyncio.gather(*blocked)
+
+
+@pytest.mark.parametrize(
+    ("plugin", "url", "verified"),
+    [
+        ("postgresql", "postgresql://db/x?sslmode=verify-full", True),
+        ("postgresql", "postgresql://db/x?sslmode=require", False),
+        ("mysql", "a:b@tcp(db)/?tls=true", True),
+        ("mysql", "a:b@tcp(db)/?tls=preferred", False),
+    ],
+)
+async def test_a_connection_that_does_not_verify_its_server_is_reported(plugin: str, url: str, verified: bool) -> None:
+    config = {"plugin_name": f"{plugin}-database-plugin", "connection_url": url, "verify_connection": False}
+    rig = await DatabaseRig().start(db=config)
+    paths = [finding["path"] for finding in (await rig.ask("read", "sys/diagnostics"))["findings"]]
+    assert ("database/config/db" not in paths) == verified
 
 
 async def test_an_empty_json_array_selects_the_default_rotation_statement() -> None:
