@@ -16,12 +16,18 @@ import json
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from holdfast.auth.common.ldap_config import DIRECTORY, directory_from_request, directory_response, retained_parameters
+from holdfast.auth.common.ldap_config import (
+    DIRECTORY,
+    diagnose_directory,
+    directory_from_request,
+    directory_response,
+    retained_parameters,
+)
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
 from holdfast.auth.common.policy_mappings import POLICIES, Entries, is_normalized, policies_of
@@ -39,6 +45,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -120,6 +127,12 @@ class KerberosMethod:
             return None
         groups = await current_groups(ctx, view, name, None if known is None else known.directory, metadata)
         return None if groups is None else await _login_of(view, config, name, groups)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report problems of the stored LDAP configuration."""
+        if (groups := await _GROUPS.find(view)) is not None:
+            for finding in diagnose_directory("config/ldap", groups.directory):
+                yield finding
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Remove expired entries from the replay cache."""
