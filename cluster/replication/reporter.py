@@ -130,6 +130,10 @@ class Reporter:
         self._silent_until_s = self._runtime.monotonic() + left_s + SILENT_LONGER_S
         return left_s
 
+    def resume(self) -> None:
+        """End the suspension of reports, because this cluster has left the primary that it fenced."""
+        self._silent_until_s = float("-inf")
+
     def wait_s(self, seconds: float) -> float:
         """Return how long it takes until the latest report is `seconds` old."""
         return max(0.0, seconds - (self._runtime.monotonic() - self._last_s))

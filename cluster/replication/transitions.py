@@ -270,6 +270,7 @@ class Transitions(Secondaries):
         state = self._raft.state
         above = Replicated((), state.last_revision + EPOCH_REVISIONS, state.restored_at)
         stored = await self._store(promoted, Batch(deletes=(BOOKMARK_KEY,), replicated=above))
+        self._reporter.resume()
         _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
 

@@ -171,6 +171,21 @@ async def test_the_setting_survives_failover_and_failback_and_the_promoted_clust
 
 
 @virtual
+async def test_a_cluster_reports_to_its_next_primary_immediately_after_its_own_promotion() -> None:
+    async with keyed_clusters("london", "paris") as (london, paris):
+        await paris.follow(london)
+        await set_fence(london, paris)
+        await paris.promote()
+        await until(lambda: london.parts["a"].state_tracker.secondary, "london is superseded")
+        await london.catch_up(paris)
+        await asyncio.sleep(3)  # reports confirm the setting
+        await london.promote()
+        await until(lambda: paris.parts["a"].state_tracker.secondary, "paris is superseded")
+        await asyncio.sleep(15)  # longer than the limit
+        await write(london)
+
+
+@virtual
 async def test_at_feature_level_1_a_promoted_cluster_drops_the_setting() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
