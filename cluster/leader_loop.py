@@ -9,7 +9,7 @@ import structlog
 
 from holdfast.cluster import beat
 from holdfast.cluster.runtime import Runtime
-from holdfast.proto.errors import Fatal, OutcomeUnknown, Overloaded, Unavailable
+from holdfast.proto.errors import Conflict, Fatal, OutcomeUnknown, Overloaded, Unavailable
 
 PAUSE_S = 1.0
 """The pause in seconds before the first step, and after a step that hit a seal, a leader change or a full queue."""
@@ -63,8 +63,8 @@ class LeaderLoop:
             except Fatal as error:
                 self._runtime.on_fatal(error)
                 return
-            except (Unavailable, Overloaded, OutcomeUnknown):
-                pause_s = PAUSE_S  # sealed, deposed or overloaded: the next leader or step continues
+            except (Unavailable, Overloaded, OutcomeUnknown, Conflict):
+                pause_s = PAUSE_S  # sealed, deposed, overloaded or in a race: the next leader or step continues
             except Exception:
                 pause_s = backoff_s = min(2 * backoff_s, PAUSE_S_MAX)
                 log.exception("leader_work_failed", work=self._name, again_s=pause_s)

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import islice, takewhile
 
 import msgspec
@@ -37,6 +37,7 @@ COMMIT_S = 10.0
 
 _OWN, _RECEIVED = cluster_key("deleted/own"), cluster_key("deleted/received")
 _PAGE = 1000
+_REWRITTEN_BYTES = 256 * 1024
 _KEYS_PER_RECORD = 128
 """Keys have at most 4,000 bytes, so a journal record always fits in a batch."""
 
@@ -60,6 +61,29 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
             for deletion in _decode(stored):
                 if deletion.revision > revision and state.stored(deletion.key) is None:
                     yield deletion
+
+
+async def drop_overwritten(state: StateMachine, commit: Callable[[Batch], Awaitable[object]]) -> None:
+    """Remove the deletions of records that were written again. Call this before a copy: if the copy removes such a
+    record, for example because of a filter, the outdated deletion would be taken for the cause."""
+    for prefix in (_OWN, _RECEIVED):
+        cursor = prefix
+        while page := list(islice(state.stored_after(cursor, successor(prefix)), _PAGE)):
+            puts, deletes = list[Put](), list[bytes]()
+            size = 0
+            for cursor, stored in page:
+                deletions = _decode(stored)
+                valid = [deletion for deletion in deletions if state.stored(deletion.key) is None]
+                if not valid:
+                    deletes.append(cursor)
+                elif len(valid) < len(deletions):
+                    puts.append(Put(cursor, msgspec.msgpack.encode(valid)))
+                    size += len(puts[-1].value)
+                    if size > _REWRITTEN_BYTES:
+                        break
+            if puts or deletes:
+                await commit(Batch(puts=tuple(puts), deletes=tuple(deletes)))
+            await asyncio.sleep(0)
 
 
 class DeletionJournal:

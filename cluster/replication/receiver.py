@@ -16,7 +16,7 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication import own_revisions, undo, wire
+from holdfast.cluster.replication import deletions, own_revisions, undo, wire
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.copying import FullCopy
 from holdfast.cluster.replication.records import (
@@ -246,6 +246,7 @@ class Receiver:
             await self._forget_replaced()
         async for batch in own_revisions.rewriting_batches(self._raft.state, replication_state.mode):
             await self._propose(batch)
+        await deletions.drop_overwritten(self._raft.state, self._propose)
         _log.info("replication_copies", primary=primary.site.name, node=primary.node)
         copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         bookmark = await copying.run()
@@ -258,6 +259,7 @@ class Receiver:
         assert replication_state is not None
         self.progress.state = "copying"
         await self._forget_replaced()
+        await deletions.drop_overwritten(self._raft.state, self._propose)
         copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         await copying.apply_filter_change(before, pulled)
 

@@ -265,6 +265,9 @@ class Replication:
             know = await asyncio.gather(
                 *(self._announce(replication_state, name) for name in replication_state.announce_to)
             )
+            current = self.state_tracker.current
+            if current is None or current.role is not Role.PRIMARY or current.epoch != replication_state.epoch:
+                return ANNOUNCED_EVERY_S  # demoted or superseded during the announcements
             if any(know):
                 await self.transitions.announced(list(compress(replication_state.announce_to, know)))
             for secondary in replication_state.secondaries:

@@ -8,6 +8,7 @@ import structlog
 from holdfast.cluster.leader_loop import PAUSE_S, PAUSE_S_MAX, LeaderLoop
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
+    Conflict,
     Corruption,
     Fatal,
     InvalidArgument,
@@ -61,8 +62,8 @@ async def test_a_step_that_fails_is_reported_and_tried_again_later_and_later() -
     assert [(line["event"], line["work"]) for line in logged] == [("leader_work_failed", "work")] * 11
 
 
-@pytest.mark.parametrize("kind", [Sealed, NotLeader, Overloaded, OutcomeUnknown])
-async def test_what_a_change_of_leaders_brings_is_no_failure(kind: type[Exception]) -> None:
+@pytest.mark.parametrize("kind", [Sealed, NotLeader, Overloaded, OutcomeUnknown, Conflict])
+async def test_a_change_of_leaders_or_a_concurrent_write_is_no_failure(kind: type[Exception]) -> None:
     rig = Rig(kind("not now"), kind("not now"), 5.0)
     await rig.run()
     assert rig.rests == [PAUSE_S, PAUSE_S, PAUSE_S, 5.0]

@@ -250,6 +250,42 @@ async def test_unsent_deletions_are_retained_by_the_old_primary_after_a_restart_
             assert retained(cluster) == {**expected, secret_key("written again"): b"2"}, cluster.name
 
 
+@pytest.mark.parametrize("twin", ["", "gone"])
+def test_a_deletion_that_was_overwritten_is_not_listed_after_a_copy_removes_the_record(twin: str) -> None:
+    virtual(partial(delete_and_filter, twin=twin))()
+
+
+async def delete_and_filter(*, twin: str) -> None:
+    """twin: a record that is deleted in the same batch, and not written again."""
+    async with clusters("L", "P", "R") as (london, paris, rome):
+        await copy(paris, london)
+        await follow(rome, london, PERFORMANCE)
+        await london.write("payments", b"1", twin=twin)
+        await asyncio.sleep(3)  # reports name the siblings
+        london.world.cut = {frozenset("LP")}  # so that rome keeps its journal
+        deleted = {secret_key(name) for name in ("payments", twin) if name}
+        await (await london.leader()).propose(Batch(deletes=tuple(deleted)), timeout_s=10)
+        await until(lambda: journaled(rome) == deleted, "rome has the deletion")
+        await london.write("payments", b"2")
+        await until(lambda: has(rome, "payments"), "rome has the new record")
+        await (await london.leading()).transitions.filter("R", Filter(without=(PAYMENTS,)))
+        await until(lambda: rome.nodes["a"].state.get(PAYMENTS) is None, "the filter applies")
+        assert journaled(rome) == deleted - {PAYMENTS}
+
+
+@virtual
+async def test_a_demotion_during_the_announcement_of_a_promotion_is_no_failure() -> None:
+    async with clusters("L", "P") as (london, paris):
+        await copy(paris, london)
+        transitions = (await paris.leading()).transitions
+        await transitions.promote(force=False)
+        while role_of(london.parts["a"]) is Role.PRIMARY:  # noqa: ASYNC110 - finer than `until`, to precede the response
+            await asyncio.sleep(0.0001)
+        await transitions.demote()
+        await asyncio.sleep(1)
+        assert not paris.failed
+
+
 @virtual
 async def test_the_deletion_journal_is_pruned_when_all_secondaries_have_the_deletion_and_has_a_size_limit() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
