@@ -7,7 +7,7 @@ changes before that.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -59,16 +59,24 @@ class Head(msgspec.Struct, frozen=True):
 
 
 class Restorer:
-    """Runs restores on the leader, one at a time."""
+    """Runs restores on the leader, one at a time. check_writes: raises Unavailable on a fenced primary."""
 
     def __init__(
-        self, raft: RaftNode, consensus: Consensus, seal: SealManager, distribution: Distribution, *, node_id: str
+        self,
+        raft: RaftNode,
+        consensus: Consensus,
+        seal: SealManager,
+        distribution: Distribution,
+        *,
+        node_id: str,
+        check_writes: Callable[[], None] = lambda: None,
     ) -> None:
         self._raft = raft
         self._consensus = consensus
         self._seal = seal
         self._distribution = distribution
         self._node_id = node_id
+        self._check_writes = check_writes
         self._lock = asyncio.Lock()
 
     async def restore(self, sha256: bytes, *, holder: str, force: bool) -> Restored:
@@ -80,6 +88,7 @@ class Restorer:
         if self._lock.locked():
             raise Conflict("a restore is in progress: wait until it is done, and check its outcome")
         async with self._lock:
+            self._check_writes()  # fail before the file is distributed
             await self._distribution.fetch(sha256, [holder])
             head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
             if await self._must_replace_keys(head, force=force):
@@ -95,6 +104,7 @@ class Restorer:
             restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision), retained))
             if replace_keys:
                 restoration = self._with_revocations(restoration, head)
+            self._check_writes()
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
             return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))

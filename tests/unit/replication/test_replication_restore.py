@@ -51,7 +51,8 @@ async def force_restore(cluster: KeyedCluster, file: bytes, folder: Path) -> Non
     sha256 = hashlib.sha256(file).digest()
     distribution.spool.path(sha256).write_bytes(file)
     cluster.raft.on_replaced(lambda _keys_replaced: cluster.seal.seal("the keys were replaced"))
-    restorer = Restorer(cluster.raft, cluster.raft, cluster.seal, distribution, node_id="a")
+    check_writes = cluster.parts["a"].fence.check_writes
+    restorer = Restorer(cluster.raft, cluster.raft, cluster.seal, distribution, node_id="a", check_writes=check_writes)
     try:
         assert (await restorer.restore(sha256, holder="a", force=True)).keys_replaced
     finally:
@@ -114,6 +115,19 @@ async def test_a_forced_restore_invalidates_the_batch_tokens_of_a_secondary_that
         await force_restore(london, file, tmp_path)
         await london.restart()
         await until(lambda: london.seal.barrier.keyring.oldest_token_term == 2, "term 1 validates no batch token")
+
+
+@virtual
+async def test_a_fenced_primary_rejects_a_restore(tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        file = await save(london)
+        await london.parts["a"].transitions.stop_writes_after(10)
+        london.disconnect(paris)
+        await asyncio.sleep(11)
+        with pytest.raises(Unavailable, match="stop-writes-after"):
+            await force_restore(london, file, tmp_path)
+        assert not london.raft.state.restored_at
 
 
 @virtual
