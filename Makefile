@@ -15,6 +15,7 @@ SERVERS ?= holdfast holdfast@4d218e3
 PIP    := $(BIN)/pip --disable-pip-version-check -q
 PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
 SIMULATE := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py
+SIMULATE_REPLICATION := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate_replication.py
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
 NODE_EXTRAS := server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
@@ -23,7 +24,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
+.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -82,6 +83,12 @@ fuzz: dev ## fuzz every parser and encoder for crashes and for cost per byte (CA
 
 simulate: dev ## run SEEDS=1000 cluster simulations (SEEDS=17:17 replays seed 17) in two processes
 	@$(SIMULATE) $(SEEDS)
+
+simulate-replication: dev ## run SEEDS=1000 simulations of four replicating clusters (SEEDS=17:17 replays seed 17)
+	@$(SIMULATE_REPLICATION) $(SEEDS)
+
+mutants-replication: dev ## inject nine known replication faults, and check that the simulation finds each from random seeds
+	@$(SIMULATE_REPLICATION) --mutants
 
 leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost or outlives its TTL, and report timings
 	@LEASES=$(LEASES) $(BIN)/pytest -q tests/integration/test_leases.py

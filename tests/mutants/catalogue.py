@@ -6,6 +6,7 @@ from mutants import (
     durability,
     elections,
     factors,
+    failover,
     health,
     hosts,
     keys,
@@ -37,4 +38,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *copies.MUTANTS,
     *keys.MUTANTS,
     *secondaries.MUTANTS,
+    *failover.MUTANTS,
 )

@@ -1,39 +1,24 @@
-"""Two clusters with the production code of feed, copy, epochs and promotion, through random faults in virtual time: see
-`support/replication_story.py`. For more lives: `PYTHONPATH=tests python tests/simulation/test_replication_simulation.py
-0 100`."""
+"""The first seeds of the replication simulation. `make simulate-replication` runs more."""
 
-import logging
 import os
+import subprocess
 import sys
+from pathlib import Path
 
 import pytest
-import structlog
-from support.replication_story import story
-from support.virtual_time import run_in_virtual_time
+from support.replication_sim.run import run_seed
+
+SIMULATE = Path(__file__).with_name("simulate_replication.py")
 
 
-def live(first: int, last: int, *, steps: int = 14) -> None:
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
-    try:
-        for seed in range(first, last):
-            try:
-                seen = run_in_virtual_time(story(seed, steps=steps))
-            except AssertionError as error:
-                raise AssertionError(f"life {seed} of {steps} steps: {error}") from error
-            if __name__ == "__main__":
-                sys.stdout.write(f"{seed}: {dict(seen)}\n")
-    finally:
-        structlog.reset_defaults()
-
-
-def test_nothing_is_lost_that_was_reported_as_replicated_and_what_was_not_sent_is_kept() -> None:
-    live(0, 1, steps=10)
+@pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(8, 24))])
+def test_a_seed_violates_no_invariant(seed: int) -> None:
+    result = run_seed(seed)
+    assert not result.violation, result.report()
 
 
 @pytest.mark.slow
-def test_many_lives() -> None:
-    live(100, 100 + int(os.environ.get("LIVES", "20")))
-
-
-if __name__ == "__main__":
-    live(int(sys.argv[1]), int(sys.argv[2]))
+def test_a_seed_takes_the_same_steps_in_another_process() -> None:
+    environment = os.environ | {"PYTHONPATH": str(SIMULATE.parents[1]), "PYTHONHASHSEED": "1"}
+    replay = subprocess.run([sys.executable, SIMULATE, "3:3"], env=environment, capture_output=True, check=True)
+    assert replay.stdout.decode().startswith("\n".join(run_seed(3).trace))

@@ -1,0 +1,13 @@
+"""Two clusters of three nodes replicate plain writes while their leaders change: see `support/replication_story.py`.
+Everything else about replication is in `test_replication_simulation.py`, whose clusters have one node."""
+
+import pytest
+import structlog
+from support.replication_story import story
+from support.virtual_time import run_in_virtual_time
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 103))])
+def test_acknowledged_writes_are_replicated_or_retained_while_leaders_change(seed: int) -> None:
+    with structlog.testing.capture_logs():
+        run_in_virtual_time(story(seed, steps=10))

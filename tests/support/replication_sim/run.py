@@ -1,0 +1,167 @@
+"""Runs one seed: sets up the clusters, takes random steps, and recovers."""
+
+from __future__ import annotations
+
+import asyncio
+import traceback
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from unittest import mock
+
+from support.replication_sim import clients, faults, operators, recovery, topology, watcher
+from support.replication_sim.checks import check_keys
+from support.replication_sim.database import PLUGIN
+from support.replication_sim.environment import SimulationLoop, Trace, Violation, simulated_environment
+from support.replication_sim.world import FILTERED_MOUNTS, FILTERS_PATH, NotApplicable, World, describe
+
+from holdfast.proto.errors import Conflict, FailedPrecondition, OutcomeUnknown, Unavailable
+from holdfast.server.replication import activation
+
+STEP_COUNT = 20
+
+STEPS: dict[Callable[[World], Awaitable[None]], int] = {
+    clients.write_secret: 8,
+    clients.delete_secret: 5,
+    clients.read_secret: 3,
+    clients.write_local_secrets: 3,
+    clients.create_mount: 2,
+    clients.remove_mount: 2,
+    clients.use_limited_token: 2,
+    clients.log_in: 3,
+    clients.rotate_static_role: 2,
+    watcher.watch: 4,
+    operators.rotate_key: 4,
+    operators.configure_reencryption: 1,
+    operators.drop_keys: 1,
+    operators.rekey: 1,
+    operators.rotate_root_key: 1,
+    operators.save_or_restore: 4,
+    operators.change_filter: 4,
+    operators.change_fence: 1,
+    topology.promote: 3,
+    topology.switch_over: 1,
+    topology.revoke: 1,
+    topology.update_primary: 1,
+    faults.crash: 2,
+    faults.restart: 3,
+    faults.partition: 3,
+    faults.reconnect: 2,
+    faults.change_latency: 1,
+    faults.wait: 3,
+    recovery.recover: 1,
+}
+"""The steps and their weights. Each seed enables about half of them (swarm testing), so that rare ones meet."""
+
+_ALWAYS_ENABLED = (clients.write_secret, faults.restart)
+
+
+@dataclass(frozen=True)
+class Result:
+    """violation: empty if every invariant held. counts: how often each step and each notable event happened."""
+
+    seed: int
+    violation: str
+    trace: list[str]
+    counts: Counter[str]
+
+    def report(self) -> str:
+        """Return the steps of a failed run, its violation, and the command that replays it."""
+        replay = f"make simulate-replication SEEDS={self.seed}:{self.seed}"
+        return "\n".join((*self.trace, f"seed {self.seed}: {self.violation}", f"replay: {replay}"))
+
+
+def run_seed(seed: int) -> Result:
+    with asyncio.Runner(loop_factory=SimulationLoop) as runner:
+        loop = runner.get_loop()
+        trace = Trace(loop)
+        with simulated_environment(loop, trace) as folder:
+            world = World(seed, folder, trace)
+            with mock.patch.object(activation, "activate", topology.activate_over(world)):
+                violation = runner.run(_run(world))
+    return Result(seed, violation, trace.lines, world.counts)
+
+
+async def _run(world: World) -> str:
+    try:
+        await _set_up(world)
+        await _take_steps(world)
+        world.trace.add("final recovery")
+        await recovery.recover(world)
+        world.raise_violations()
+    except Violation as violation:
+        return str(violation)
+    except Exception as error:  # noqa: BLE001 - reported with the steps that led to it
+        world.trace.add(traceback.format_exc())
+        return next(iter(world.trace.violations), f"unexpected {type(error).__name__}: {error}")
+    finally:
+        for cluster in world.clusters:
+            cluster.crash()
+            await cluster.wait_until_stopped()
+    return ""
+
+
+async def _take_steps(world: World) -> None:
+    enabled = {step: weight for step, weight in STEPS.items() if world.chance(0.5) or step in _ALWAYS_ENABLED}
+    taken = 0
+    for step in world.rng.choices(list(enabled), list(enabled.values()), k=4 * STEP_COUNT):
+        try:
+            await step(world)
+        except NotApplicable:
+            continue
+        except (Unavailable, OutcomeUnknown, FailedPrecondition, Conflict) as error:
+            world.trace.add(f"    {describe(error)}")
+        world.counts[f"step: {step.__name__}"] += 1
+        world.raise_violations()
+        await asyncio.sleep(world.rng.choice([0, 0, 0.02, 0.3]))
+        if world.chance(0.2):
+            await check_keys(world.rng.choice(world.clusters))
+        taken += 1
+        if taken == STEP_COUNT:
+            break
+
+
+async def _set_up(world: World) -> None:
+    """Create the primary london, its DR secondaries paris and berlin, and its performance secondary rome."""
+    london, root_tokens = world.london, {}
+    await asyncio.gather(*(cluster.start() for cluster in world.clusters))
+    for cluster in world.clusters:
+        created = await cluster.request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        cluster.shares, root_tokens[cluster] = created.data["keys"], created.data["root_token"]
+        await cluster.unseal()
+    world.root_tokens = [root_tokens[london], root_tokens[world.rome]]
+    world.has_static_role, fence_s = world.chance(0.4), world.rng.choice([0, 0, operators.FENCE_S])
+    denied = world.rng.choice([FILTERED_MOUNTS[:1], FILTERED_MOUNTS[1:], FILTERED_MOUNTS])
+    world.network.silent = world.chance(0.2)
+    world.trace.add(f"rome is denied {denied}, stop-writes-after is {fence_s}, silent links: {world.network.silent}")
+
+    async def write(path: str, data: dict[str, object] | None = None) -> dict[str, str]:
+        return (await world.admin(london, "update", path, data)).data or {}
+
+    await write("sys/replication/dr/primary/enable")
+    history = world.model.begin_history(london.epoch, london.name, {})
+    await write("sys/mounts/payments", clients.KV)
+    await write("sys/mounts/site", clients.KV | {"local": True})
+    await write("sys/namespaces/team")
+    await write("team/sys/mounts/kv", clients.KV)
+    await write("sys/policies/acl/app", {"policy": 'path "secret/*" { capabilities = ["create", "update"] }'})
+    await write("sys/auth/approle", {"type": "approle"})
+    await write("auth/approle/role/app", {"role_id": "app", "secret_id_num_uses": 1})
+    if world.has_static_role:
+        await write("sys/mounts/database", {"type": "database"})
+        connection = {"plugin_name": PLUGIN, "connection_url": "postgresql://database/", "allowed_roles": ["*"]}
+        await write("database/config/main", connection)
+        await write("database/static-roles/app", {"db_name": "main", "username": "app", "rotation_period": 15})
+    for mount in world.mounts:
+        await clients.put(world, london, mount + "a")
+    for cluster in world.clusters[1:]:
+        mode = "performance" if cluster is world.rome else "dr"
+        token = (await write(f"sys/replication/{mode}/primary/secondary-token", {"id": cluster.name}))["token"]
+        if cluster is world.rome:
+            await write(f"{FILTERS_PATH}/rome", operators.deny(denied))
+        path = f"sys/replication/{mode}/secondary/enable"
+        await cluster.request("update", path, {"token": token}, token=root_tokens[cluster])
+    await write("sys/replication/dr/primary/config", {"stop_writes_after": fence_s})
+    await recovery.converge(world)
+    history.fence_s, history.filters["rome"] = fence_s, tuple(denied)
+    world.model.converged_at = world.model.time
