@@ -12,6 +12,7 @@ from holdfast.client.cli.login.commands import METHODS, log_in
 from holdfast.client.cli.mount_settings import (
     given_settings,
     local_option,
+    lockout_settings,
     mount_settings,
     mount_table,
     token_type_option,
@@ -126,6 +127,7 @@ def enable(app: App, /, type_: str, path: str, description: str, local: bool, **
 @click.option("--description", default=None, metavar="TEXT", help="Human-readable description of the auth method.")
 @token_type_option
 @mount_settings
+@lockout_settings
 @pass_app
 def tune(app: App, /, path: str, **settings: Any) -> None:
     """Change an auth method's description or settings.
@@ -134,6 +136,7 @@ def tune(app: App, /, path: str, **settings: Any) -> None:
     Examples:
       holdfast auth tune -description="people" userpass
       holdfast auth tune -default-lease-ttl=8h -max-lease-ttl=24h userpass
+      holdfast auth tune -user-lockout-threshold=3 -user-lockout-duration=1h userpass
     """
     parameters = given_settings(settings)
     if not parameters:

@@ -43,6 +43,19 @@ token_type_option = click.option(
     help="Type of token that logins issue.",
 )
 
+_LOCKOUT = (
+    click.option(
+        "--user-lockout-threshold", type=click.IntRange(0), metavar="N", help="Failed logins that lock a user out."
+    ),
+    click.option("--user-lockout-duration", metavar="DURATION", help="How long a user stays locked out."),
+    click.option(
+        "--user-lockout-counter-reset-duration",
+        metavar="DURATION",
+        help="Time without a failed login after which the count resets.",
+    ),
+    click.option("--user-lockout-disable/--no-user-lockout-disable", default=None, help="Never lock users out."),
+)
+
 local_option = click.option(
     "--local", is_flag=True, help="Do not replicate the mount's data; each cluster keeps its own."
 )
@@ -55,13 +68,24 @@ def mount_settings(command: F) -> F:
     return command
 
 
+def lockout_settings(command: F) -> F:
+    """Add the flags for an auth method's user lockout."""
+    for option in reversed(_LOCKOUT):
+        command = option(command)
+    return command
+
+
 def given_settings(flags: Mapping[str, Any]) -> dict[str, Any]:
     """Return the request parameters for the flags that were set."""
-    return {
-        name: list(value) if isinstance(value, tuple) else value
-        for name, value in flags.items()
-        if value not in (None, ())
-    }
+    settings: dict[str, Any] = {}
+    for name, value in flags.items():
+        if value in (None, ()):
+            continue
+        if name.startswith("user_lockout_"):
+            settings.setdefault("user_lockout_config", {})[name.removeprefix("user_")] = value
+        else:
+            settings[name] = list(value) if isinstance(value, tuple) else value
+    return settings
 
 
 def mount_table(mounts: Mapping[str, Any], *, detailed: bool) -> str:

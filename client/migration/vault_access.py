@@ -36,7 +36,13 @@ def read(api: VaultApi, namespace: str, inventory: Inventory) -> None:
                 LeftOut(place, f"the auth method {type_} is not copied: configure a login for its users in the target")
             )
             continue
-        mount_data = {"type": type_, "description": method.get("description") or ""}
+        mount_data: dict[str, Any] = {"type": type_, "description": method.get("description") or ""}
+        if config := _settings(method.get("config") or {}):
+            mount_data["config"] = config
+        if type_ == "approle" and config.pop("user_lockout_config", None):
+            inventory.left_out.append(
+                LeftOut(place, "AppRole has no user lockout: limit its logins with a rate limit quota instead")
+            )
         inventory.documents.append(
             Document("auth method", place, f"{namespace}sys/auth/{path.rstrip('/')}", mount_data)
         )
@@ -45,6 +51,16 @@ def read(api: VaultApi, namespace: str, inventory: Inventory) -> None:
             inventory.documents += members
             if members:
                 inventory.left_out.append(LeftOut(place, _SECRETS[type_].format(place)))
+
+
+def _settings(config: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the tuning parameters of an auth method that limit its tokens and logins."""
+    settings = _non_empty({name: config.get(name) for name in ("default_lease_ttl", "max_lease_ttl")})
+    if config.get("token_type") not in (None, "", "default-service"):
+        settings["token_type"] = config["token_type"]
+    if lockout := _non_empty(config.get("user_lockout_config") or {}):
+        settings["user_lockout_config"] = {name.removeprefix("user_"): value for name, value in lockout.items()}
+    return settings
 
 
 def _policies(api: VaultApi, namespace: str) -> Iterator[Document]:

@@ -10,6 +10,7 @@ locks/<accessor>/<SHA-256 of the name>   a lock, per namespace
 from __future__ import annotations
 
 import hashlib
+import math
 from collections import Counter, OrderedDict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -18,6 +19,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import LockoutConfig
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import StorageView
 from holdfast.proto.errors import Overloaded, PermissionDenied
@@ -73,22 +75,13 @@ class LoginThrottle:
         return f"<LoginThrottle in_flight={self._by_mount.total()}>"
 
 
-THRESHOLD = 5
-"""The number of consecutive failed logins that locks a user out."""
+DEFAULTS = LockoutConfig()
+"""The settings of a mount that has no `user_lockout_config`."""
 
-LOCKED_S = 900
-"""The lockout duration in seconds."""
-
-COUNTED_S = 900
-"""The time without a failure after which the count resets, in seconds."""
+THRESHOLD, LOCKED_S = DEFAULTS.threshold, DEFAULTS.duration_s
 
 NAMES_MAX = 65_536
 """The maximum number of names tracked. The one with the oldest last failure is evicted first."""
-
-_LOCKED = (
-    f"too many logins have failed for this user, who is locked for up to {LOCKED_S // 60} minutes: retry"
-    " later, or ask an operator to unlock the user (sys/locked-users)"
-)
 
 
 def lockout_prefix(scope: Scope) -> str:
@@ -104,12 +97,14 @@ class FailedLogins:
         self._counts: OrderedDict[bytes, tuple[int, float]] = OrderedDict()
         self._guesses: OrderedDict[bytes, None] = OrderedDict()
 
-    def reached(self, accessor: str, alias: str, now_s: float) -> bool:
+    def reached(self, accessor: str, alias: str, now_s: float, config: LockoutConfig = DEFAULTS) -> bool:
         """Return whether the threshold is reached and no lock has been stored since."""
         count, last_s = self._counts.get(_key(accessor, alias), (0, now_s))
-        return count >= THRESHOLD and now_s - last_s < LOCKED_S
+        return count >= config.threshold and now_s - last_s < config.duration_s
 
-    def failed(self, accessor: str, alias: str, now_s: float, guess: bytes = b"") -> None:
+    def failed(
+        self, accessor: str, alias: str, now_s: float, guess: bytes = b"", config: LockoutConfig = DEFAULTS
+    ) -> None:
         """Count a failed login. guess: identifies the request, if it has an id, so that a retry counts only once."""
         if guess:
             if guess in self._guesses:
@@ -119,7 +114,7 @@ class FailedLogins:
                 self._guesses.popitem(last=False)
         key = _key(accessor, alias)
         count, last_s = self._counts.pop(key, (0, now_s))
-        self._counts[key] = (1 if now_s - last_s >= COUNTED_S else count + 1), now_s
+        self._counts[key] = (1 if now_s - last_s >= config.counter_reset_s else count + 1), now_s
         if len(self._counts) > self._names_max:
             self._counts.popitem(last=False)
 
@@ -141,11 +136,12 @@ class Lock(msgspec.Struct, frozen=True, kw_only=True):
 
     alias: str
     locked: datetime
+    duration_s: int = DEFAULTS.duration_s
     format: int = FORMAT
 
     def ended(self, now: datetime) -> bool:
         """Return whether the lockout has expired."""
-        return now >= self.locked + timedelta(seconds=LOCKED_S)
+        return now >= self.locked + timedelta(seconds=self.duration_s)
 
     def __repr__(self) -> str:
         return f"<Lock locked={self.locked}>"
@@ -161,18 +157,28 @@ async def load(view: StorageView, path: str) -> Lock | None:
     return decode_record(await view.get(path), Lock, "a user lockout record")
 
 
-async def check(view: StorageView, accessor: str, alias: str, now: datetime, counted: FailedLogins) -> None:
+async def check(
+    view: StorageView, accessor: str, alias: str, now: datetime, counted: FailedLogins, config: LockoutConfig
+) -> None:
     """Raise PermissionDenied if a user is locked out."""
-    if counted.reached(accessor, alias, now.timestamp()):
-        raise PermissionDenied(_LOCKED)
+    if counted.reached(accessor, alias, now.timestamp(), config):
+        raise _locked_error(config.duration_s)
     lock = await load(view, lock_path(accessor, alias))
     if lock is not None and not lock.ended(now):
-        raise PermissionDenied(_LOCKED)
+        raise _locked_error(lock.duration_s)
 
 
-def record(view: StorageView, accessor: str, alias: str, now: datetime) -> None:
+def _locked_error(duration_s: int) -> PermissionDenied:
+    return PermissionDenied(
+        f"too many logins have failed for this user, who is locked for up to {math.ceil(duration_s / 60)} minutes:"
+        " retry later, or ask an operator to unlock the user (sys/locked-users)"
+    )
+
+
+def record(view: StorageView, accessor: str, alias: str, now: datetime, config: LockoutConfig) -> None:
     """Store a lockout for a user."""
-    view.put(lock_path(accessor, alias), msgspec.msgpack.encode(Lock(alias=alias, locked=now)))
+    lock = Lock(alias=alias, locked=now, duration_s=config.duration_s)
+    view.put(lock_path(accessor, alias), msgspec.msgpack.encode(lock))
 
 
 async def sweep(view: StorageView, now: datetime, *, limit: int) -> int:

@@ -15,11 +15,21 @@ import msgspec
 
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.paths import split
-from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountConfig, MountTable, new_mount
+from holdfast.core.mounts.table import (
+    AUTH_PREFIX,
+    MOUNTS_NAME,
+    Kind,
+    LockoutConfig,
+    Mount,
+    MountConfig,
+    MountTable,
+    new_mount,
+)
 from holdfast.core.namespaces.records import check_no_namespace
 from holdfast.core.plugin import (
     Boolean,
     Engine,
+    FeatureLevel,
     Field,
     HandlerContext,
     Object,
@@ -124,9 +134,29 @@ class MountsEngine:
         table = await _load_table(view)
         if path == TOKEN_PATH:
             raise InvalidArgument("the token auth method is built in and cannot be changed", field="path")
-        return self._tune(ctx, view, table, path) if settings else self._enable(ctx, view, table, path)
+        mount = self._tune(ctx, table, path) if settings else self._enable(ctx, table, path)
+        await self._check_lockout(view, mount)
+        _store_table(view, table, {**table.mounts, path: mount})
+        return Response()
 
-    def _enable(self, ctx: HandlerContext, view: StorageView, table: MountTable, path: str) -> Response:
+    async def _check_lockout(self, view: StorageView, mount: Mount) -> None:
+        """Raise unless every node would enforce the mount's user lockout settings."""
+        lockout = mount.config.user_lockout
+        if lockout is None:
+            return
+        method = self._plugins[mount.kind].get(mount.type)
+        operations = [] if method is None else [spec for path in method.paths() for spec in path.operations.values()]
+        if any(spec.alias is not None and spec.lockout for spec in operations):
+            if lockout != LockoutConfig():
+                (await view.feature_level()).require(FeatureLevel.V0_3, "user_lockout_config")
+        elif not lockout.disabled:
+            raise InvalidArgument(
+                "user_lockout_config is for auth methods with usernames and passwords, such as userpass and ldap:"
+                " limit other logins with a rate limit quota",
+                field="user_lockout_config",
+            )
+
+    def _enable(self, ctx: HandlerContext, table: MountTable, path: str) -> Mount:
         kind = _checked_kind(ctx, path)
         _check_path_available(table, path)
         for name in mount_tuning.CONFIG:
@@ -157,10 +187,9 @@ class MountsEngine:
         )
         if any(mount.accessor == other.accessor for other in table.mounts.values()):
             raise Conflict("the generated mount accessor is already in use: retry the request")
-        _store_table(view, table, {**table.mounts, path: mount})
-        return Response()
+        return mount
 
-    def _tune(self, ctx: HandlerContext, view: StorageView, table: MountTable, path: str) -> Response:
+    def _tune(self, ctx: HandlerContext, table: MountTable, path: str) -> Mount:
         mount = _get_mount(table, path)
         if ctx.data["local"] is not None:
             raise InvalidArgument("local cannot be changed after a mount is enabled: enable a new mount", field="local")
@@ -181,8 +210,7 @@ class MountsEngine:
             check_change = getattr(self._plugins[mount.kind].get(mount.type), "check_change", None)
             if check_change is not None:
                 check_change(mount.options, changes["options"])
-        _store_table(view, table, {**table.mounts, path: msgspec.structs.replace(mount, **changes)})
-        return Response()
+        return msgspec.structs.replace(mount, **changes)
 
     def _options(self, kind: Kind, type_: str, data: Mapping[str, Any]) -> dict[str, str]:
         options: dict[str, str] = data["options"] or {}

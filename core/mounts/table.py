@@ -38,6 +38,20 @@ class Kind(enum.StrEnum):
     AUTH = "auth"
 
 
+class LockoutConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """An auth method's user lockout settings.
+
+    threshold: the number of consecutive failed logins that locks a user out.
+    duration_s: how long the lockout lasts.
+    counter_reset_s: the time without a failure after which the count resets.
+    """
+
+    threshold: int = 5
+    duration_s: int = 900
+    counter_reset_s: int = 900
+    disabled: bool = False
+
+
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True):
     """A mount's tuning settings (see `tuning.py`). Durations are in seconds; 0 means the system default."""
 
@@ -49,6 +63,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True):
     token_type: str = ""
     passthrough_request_headers: tuple[str, ...] = ()
     allowed_response_headers: tuple[str, ...] = ()
+    user_lockout: LockoutConfig | None = None
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,7 +1,7 @@
 """Mount tuning parameters, with the same meanings as in Vault.
 
-TTLs apply when leases and tokens are issued, the token type at login, the audit keys in audit entries, and the listing
-visibility in `sys/internal/ui/mounts`.
+TTLs apply when leases and tokens are issued, the token type and user lockout at login, the audit keys in audit entries,
+and the listing visibility in `sys/internal/ui/mounts`.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.mounts.table import Kind, MountConfig
-from holdfast.core.plugin import Duration, Field, Text, Texts
+from holdfast.core.mounts.table import Kind, LockoutConfig, MountConfig
+from holdfast.core.plugin import Boolean, Duration, Field, Integer, Object, Text, Texts
 from holdfast.proto.errors import InvalidArgument
 
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
@@ -34,6 +34,33 @@ class Ttl(Duration):
             return None
         return 0 if value == "system" else super().read(value, name)
 
+
+@dataclass(frozen=True, kw_only=True)
+class Threshold(Integer):
+    """An integer. An empty string leaves the setting unchanged, as in `Ttl`."""
+
+    def read(self, value: Any, name: str) -> Any:
+        """Return the number, or None for no change."""
+        return None if value == "" else super().read(value, name)
+
+
+_LOCKOUT: Mapping[str, Field] = {
+    "lockout_threshold": Threshold("Number of consecutive failed logins that locks a user out; 0 for the default, 5."),
+    "lockout_duration": Ttl("How long a user stays locked out; 0 for the default, 15 minutes."),
+    "lockout_counter_reset_duration": Ttl(
+        "Time without a failed login after which the count resets; 0 for the default, 15 minutes."
+    ),
+    "lockout_counter_reset": Ttl("Another name for lockout_counter_reset_duration."),
+    "lockout_disable": Boolean("Never lock users out."),
+}
+
+_LOCKOUT_STORED = {
+    "lockout_threshold": "threshold",
+    "lockout_duration": "duration_s",
+    "lockout_counter_reset": "counter_reset_s",
+    "lockout_counter_reset_duration": "counter_reset_s",
+    "lockout_disable": "disabled",
+}
 
 CONFIG: Mapping[str, Field] = {
     "default_lease_ttl": Ttl('Default TTL of this mount\'s leases and tokens, or "system" for the system default.'),
@@ -57,6 +84,9 @@ CONFIG: Mapping[str, Field] = {
         "Type of the tokens that logins issue. A default-* value lets the role override it. For auth methods only.",
         choices=TOKEN_TYPES,
         default=None,
+    ),
+    "user_lockout_config": Object(
+        "When failed logins lock a user out. For auth methods with usernames and passwords.", members=_LOCKOUT
     ),
     "passthrough_request_headers": Texts(
         "Accepted for Vault compatibility; has no effect. Engines receive the headers that they need.",
@@ -83,6 +113,8 @@ def apply_tuning(config: MountConfig, data: Mapping[str, Any], kind: Kind, syste
         raise InvalidArgument(
             "token_type is for auth methods only: secrets engines do not issue tokens", field="token_type"
         )
+    if lockout := changes.pop("user_lockout_config", None):
+        changes["user_lockout"] = _apply_lockout(config.user_lockout, lockout)
     changed: MountConfig = msgspec.structs.replace(config, **changes)
     longest_s = changed.max_lease_ttl_s or system_s
     if changed.default_lease_ttl_s > longest_s:
@@ -91,6 +123,19 @@ def apply_tuning(config: MountConfig, data: Mapping[str, Any], kind: Kind, syste
             field="default_lease_ttl",
         )
     return changed
+
+
+def _apply_lockout(before: LockoutConfig | None, data: Mapping[str, Any]) -> LockoutConfig | None:
+    """Return the lockout settings with the given parameters applied. Zero restores a default."""
+    defaults = LockoutConfig()
+    changes = {
+        stored: data[name] or getattr(defaults, stored)
+        for name, stored in _LOCKOUT_STORED.items()
+        if data[name] is not None
+    }
+    if before is None and not any(data.values()):  # clients send empty settings for mounts that have no lockout
+        return None
+    return msgspec.structs.replace(before or defaults, **changes)
 
 
 def to_response(config: MountConfig) -> dict[str, Any]:
@@ -104,12 +149,25 @@ def to_response(config: MountConfig) -> dict[str, Any]:
     for name in _LISTS:
         if keys := getattr(config, name):
             settings[name] = list(keys)
+    if config.user_lockout is not None:
+        settings["user_lockout_config"] = _lockout_response(config.user_lockout)
     return settings | ({"token_type": config.token_type} if config.token_type else {})
 
 
 def effective_settings(config: MountConfig, system_s: int) -> dict[str, Any]:
     """Return the settings as `tune` reports them, with the effective TTLs."""
-    return to_response(config) | {
+    settings = to_response(config)
+    settings |= settings.pop("user_lockout_config", {})  # as in Vault, they are not nested here
+    return settings | {
         "default_lease_ttl": config.default_lease_ttl_s or min(system_s, config.max_lease_ttl_s or system_s),
         "max_lease_ttl": config.max_lease_ttl_s or system_s,
+    }
+
+
+def _lockout_response(lockout: LockoutConfig) -> dict[str, Any]:
+    return {
+        "user_lockout_threshold": lockout.threshold,
+        "user_lockout_duration": lockout.duration_s,
+        "user_lockout_counter_reset_duration": lockout.counter_reset_s,
+        "user_lockout_disable": lockout.disabled,
     }

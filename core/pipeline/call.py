@@ -13,7 +13,7 @@ from holdfast.core.audit import AuditTrail
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import Kind, MountTable
+from holdfast.core.mounts.table import Kind, LockoutConfig, MountTable
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
@@ -96,6 +96,9 @@ class Intent(Redacted, frozen=True):
     wrap: Callable[[Transaction, Response], Awaitable[Response]] | None = None
 
 
+_DEFAULT_LOCKOUT = LockoutConfig()
+
+
 class Call:
     """The mutable state of one request in flight.
 
@@ -106,6 +109,7 @@ class Call:
     guarded: network rules apply to the request.
     ignored, mount_type: the ignored parameters and the mount type, reported to a lenient request.
     intent: the side effect to run after the commit, from the latest evaluation.
+    lockout: the user lockout settings of the mount in `alias`.
     mounts: the namespace's mount table, from the latest evaluation.
     noted: the network rule's result has been counted.
     now: the time of the decision cache lookup.
@@ -130,6 +134,7 @@ class Call:
         "ignored",
         "intent",
         "lease_name",
+        "lockout",
         "mount_type",
         "mounts",
         "namespace_path",
@@ -173,6 +178,7 @@ class Call:
         self.found: MatchedPath | HoldfastError | None = None
         self.mounts: MountTable | None = None
         self.alias: tuple[str, str] | None = None
+        self.lockout = _DEFAULT_LOCKOUT
         self.reservation: LeaseReservation | None = None
         self.intent: Intent | None = None
         self.ignored: tuple[str, ...] = ()

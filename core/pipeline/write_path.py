@@ -111,11 +111,11 @@ class WritePath:
         If the write fails, the lockout still applies on this node and is stored at the next attempt.
         """
         alias, now = call.alias, self._runtime.now()
-        if alias is None or not self._failed_logins.reached(*alias, now.timestamp()):
+        if alias is None or not self._failed_logins.reached(*alias, now.timestamp(), call.lockout):
             return
 
         async def lock(call: Call, txn: Transaction) -> None:
-            lockout.record(txn.view(lockout.lockout_prefix(call.namespace_path.scope)), *alias, now)
+            lockout.record(txn.view(lockout.lockout_prefix(call.namespace_path.scope)), *alias, now, call.lockout)
 
         await self._committer.commit_change(call, lock)
         self._failed_logins.clear(*alias)
@@ -196,7 +196,7 @@ class WritePath:
         if call.alias is None:
             return
         if call.refused:
-            self._failed_logins.failed(*call.alias, self._runtime.now().timestamp(), call.guess())
+            self._failed_logins.failed(*call.alias, self._runtime.now().timestamp(), call.guess(), call.lockout)
         elif call.committed:
             self._failed_logins.clear(*call.alias)
 
@@ -222,7 +222,8 @@ class WritePath:
                 return self._nameless.acquire(route.view_prefix, lock_key)
             return self._locks.hold(lock_key or f"{route.object_key}/{id(call)}")
         accessor, alias = route.mount.accessor, canonical or route.spec.alias(admitted.context)
-        call.alias = (accessor, alias) if alias and route.spec.lockout else None
+        call.lockout = route.mount.config.user_lockout or lockout.DEFAULTS
+        call.alias = (accessor, alias) if alias and route.spec.lockout and not call.lockout.disabled else None
         return self._login_throttle.acquire(accessor, alias)
 
     async def _evaluate(self, call: Call, txn: Transaction, admitted: Admitted) -> Response:
@@ -235,7 +236,7 @@ class WritePath:
             self._check_disk_space()
         if call.alias is not None:
             view = txn.view(lockout.lockout_prefix(call.namespace_path.scope))
-            await lockout.check(view, *call.alias, self._runtime.now(), self._failed_logins)
+            await lockout.check(view, *call.alias, self._runtime.now(), self._failed_logins, call.lockout)
         call.refused, on_secondary = False, self.secondary.primary is not None
         call.without_primary = self.secondary.primary is not None and not self.secondary.primary.reachable
         check_use_left(call, admitted.known)

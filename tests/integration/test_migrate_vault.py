@@ -67,6 +67,7 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     vault.client.write("cubbyhole/mine", x="y")
     sys_.create_or_update_acl_policy("web", POLICY)
     sys_.enable_auth_method("userpass")
+    vault.client.write("sys/auth/userpass/tune", max_lease_ttl="8h", user_lockout_config={"lockout_threshold": "2"})
     vault.client.write("auth/userpass/users/amy", password="long enough", token_policies="web", token_ttl="1h")
     sys_.enable_auth_method("approle", path="machines")
     vault.client.write("auth/machines/role/web", token_policies="web", secret_id_ttl="10m")
@@ -105,6 +106,11 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     assert "closed" not in moving("list transit/keys")
     assert moving("policy read web") == POLICY.strip()
     assert moving.json("read auth/userpass/users/amy")["data"]["token_ttl"] == 3600
+    tuning = moving.json("read sys/auth/userpass/tune")["data"]
+    assert (tuning["max_lease_ttl"], tuning["user_lockout_threshold"]) == (8 * 3600, 2)
+    moving("auth tune -user-lockout-threshold=3 -user-lockout-duration=1h userpass")
+    tuning = moving.json("read sys/auth/userpass/tune")["data"]
+    assert (tuning["user_lockout_threshold"], tuning["user_lockout_duration"]) == (3, 3600)
     role_id = vault.client.read("auth/machines/role/web/role-id")["data"]["role_id"]
     assert moving("read -field=role_id auth/machines/role/web/role-id") == role_id
 

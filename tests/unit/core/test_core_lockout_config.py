@@ -1,0 +1,90 @@
+"""`user_lockout_config` sets when failed logins lock a user out of a mount, and for how long."""
+
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.stored_state import set_feature_level
+
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
+from holdfast.storage.feature_level import FeatureLevel
+
+PASSWORD = "long-password"
+
+
+async def node_with(**lockout: Any) -> CoreNode:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/auth/userpass", {"config": {"user_lockout_config": lockout}})
+    await node.ask("update", "auth/userpass/users/amy", {"password": PASSWORD})
+    return node
+
+
+async def log_in(node: CoreNode, password: str = PASSWORD) -> None:
+    await node.auth("auth/userpass/login/amy", {"password": password}, token="")
+
+
+async def fail(node: CoreNode, times: int) -> None:
+    for _ in range(times):
+        with pytest.raises(Unauthenticated):
+            await log_in(node, "wrong")
+
+
+async def test_a_user_is_locked_at_the_threshold_for_the_duration() -> None:
+    node = await node_with(lockout_threshold="2", lockout_duration="2h")
+    await fail(node, 2)
+    node.time += 7199
+    await node.housekeeper().step()
+    with pytest.raises(PermissionDenied, match="120 minutes"):
+        await log_in(node)
+    assert (await node.ask("read", "sys/locked-users"))["total"] == 1
+    node.time += 1
+    await log_in(node)
+
+
+@pytest.mark.parametrize("name", ["lockout_counter_reset", "lockout_counter_reset_duration"])
+async def test_failures_count_until_the_counter_resets(name: str) -> None:
+    node = await node_with(lockout_threshold=2, **{name: "1h"})
+    for pause_s in (3600, 3599, 0):
+        await fail(node, 1)
+        node.time += pause_s
+    with pytest.raises(PermissionDenied, match="locked"):
+        await log_in(node)
+
+
+async def test_lockout_can_be_disabled() -> None:
+    node = await node_with(lockout_threshold=1, lockout_disable=True)
+    await fail(node, 2)
+    await log_in(node)
+
+
+async def test_tuning_changes_only_the_given_settings_and_zero_restores_a_default() -> None:
+    node = await node_with(lockout_threshold=2, lockout_duration="2h", lockout_counter_reset="1h")
+    changes = {"lockout_threshold": "", "lockout_duration": 0}
+    await node.ask("update", "sys/mounts/auth/userpass/tune", {"user_lockout_config": changes})
+    expected = {
+        "user_lockout_threshold": 2,
+        "user_lockout_duration": 900,
+        "user_lockout_counter_reset_duration": 3600,
+        "user_lockout_disable": False,
+    }
+    assert expected.items() <= (await node.ask("read", "sys/auth/userpass/tune")).items()
+    assert (await node.ask("read", "sys/auth/userpass"))["config"]["user_lockout_config"] == expected
+
+
+@pytest.mark.parametrize("mount", ["sys/auth/approle", "sys/mounts/secret"])
+async def test_a_mount_without_lockout_rejects_the_settings(mount: str) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/auth/approle")
+    for settings in ({"lockout_threshold": 2}, {"lockout_threshold": 5}):
+        with pytest.raises(InvalidArgument, match="usernames and passwords"):
+            await node.ask("update", f"{mount}/tune", {"user_lockout_config": settings})
+    for settings in ({}, {"lockout_disable": False, "lockout_threshold": ""}, {"lockout_disable": True}):
+        await node.ask("update", f"{mount}/tune", {"user_lockout_config": settings})
+
+
+async def test_the_settings_need_a_feature_level_at_which_every_node_enforces_them() -> None:
+    node = await node_with()
+    await set_feature_level(node, min(FeatureLevel))
+    await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 5}})
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 2}})
