@@ -22,6 +22,7 @@ import msgspec
 from holdfast.auth.common.http_client import check_url, fetch
 from holdfast.auth.common.policy_mappings import Entries, Entry, load
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
+from holdfast.auth.common.roles import deprecated_fields
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Field,
@@ -41,6 +42,7 @@ PAGES_MAX = 10
 
 _REFUSED = "the GitHub token is invalid, or its owner is not a member of the organization"
 _WHO = "GitHub"
+_DEPRECATED_NAMES = {"token_ttl": "ttl", "token_max_ttl": "max_ttl"}
 _ACCOUNT_ID = ":account_id"
 """The key of `Login.known` that records the account's number."""
 _VALUE: Mapping[str, Field] = {"value": Policies("Policies to attach to tokens.")}
@@ -55,6 +57,7 @@ _CONFIG: Mapping[str, Field] = {
     "organization_id": Integer("Numeric ID of the organization. If omitted, it is looked up on GitHub."),
     "base_url": Text("URL of the GitHub API: https://api.github.com, or that of GitHub Enterprise.", required=True),
     **TOKEN_FIELDS,
+    **deprecated_fields(_DEPRECATED_NAMES),
 }
 _LOGIN: Mapping[str, Field] = {
     "token": Text(
@@ -226,7 +229,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     if not org_id and before is not None and (before.organization, before.base_url) == (name, base_url):
         org_id = before.organization_id
     org_id = org_id or await ctx.compute(organization_id, base_url, name)
-    params = (TokenParams() if before is None else before.params).changed(ctx.data)
+    params = (TokenParams() if before is None else before.params).changed(ctx.data, aliases=_DEPRECATED_NAMES)
     return Config(organization=name, organization_id=org_id, base_url=base_url, params=params)
 
 

@@ -8,17 +8,23 @@ roles/<name>   the accepted service accounts and the token parameters
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
+from urllib.parse import quote
 
 import jwt
+import msgspec
 
 from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
+from holdfast.auth.common.jwt_claims import verify_jwt
+from holdfast.auth.common.jwt_keys import read_public_key
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
+    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -28,7 +34,10 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.proto.errors import InvalidArgument
+from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
+from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REFUSED = "the service account token is invalid or expired, or the role does not accept it"
 
@@ -39,6 +48,13 @@ _ISSUER = "kubernetes/serviceaccount"
 """The default issuer of service account tokens."""
 _TOKEN_BYTES_MAX = 64 * 1024
 _BY_UID, _BY_NAME = "serviceaccount_uid", "serviceaccount_name"
+_LABELS = ":labels"
+"""The key of `Login.known` that records the namespace's labels as JSON, if the role's selector accepted them."""
+_PATTERNS = {
+    "bound_service_account_names": re.compile(r"[a-z0-9*]([a-z0-9*.-]*[a-z0-9*])?"),
+    "bound_service_account_namespaces": re.compile(r"[a-z0-9*]([a-z0-9*-]*[a-z0-9*])?"),
+}
+"""The globs that can match a name that Kubernetes allows: an RFC 1123 subdomain or label."""
 
 _CONFIG: Mapping[str, Field] = {
     "kubernetes_host": Text("URL of the Kubernetes API server, such as https://10.0.0.1:6443.", required=True),
@@ -55,11 +71,17 @@ _CONFIG: Mapping[str, Field] = {
     ),
     "disable_iss_validation": Boolean("Leave validation of the iss claim to the API server.", default=True),
     "issuer": Text("Required iss claim, if disable_iss_validation is false.", default=""),
+    "pem_keys": Texts("PEM-encoded public keys or certificates. If set, one of them must have signed the token."),
 }
 _ROLE: Mapping[str, Field] = {
-    "bound_service_account_names": Texts("Service account names that can log in, or * for all.", default=None),
+    "bound_service_account_names": Texts(
+        "Service account names that can log in; * matches any characters.", default=None
+    ),
     "bound_service_account_namespaces": Texts(
-        "Namespaces whose service accounts can log in, or * for all.", default=None
+        "Namespaces whose service accounts can log in; * matches any characters.", default=None
+    ),
+    "bound_service_account_namespace_selector": Selector(
+        "Label selector for further namespaces whose service accounts can log in.", default=None
     ),
     "audience": Text("Audience that the service account token must have.", default=None),
     "alias_name_source": Text(
@@ -84,6 +106,7 @@ class Config(Redacted, frozen=True, kw_only=True):
     disable_iss_validation: bool = True
     disable_local_ca_jwt: bool = False
     issuer: str = ""
+    pem_keys: tuple[str, ...] = ()
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
@@ -91,6 +114,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
     bound_service_account_names: tuple[str, ...] = ()
     bound_service_account_namespaces: tuple[str, ...] = ()
+    bound_service_account_namespace_selector: str = ""
     audience: str = ""
     alias_name_source: str = _BY_UID
 
@@ -115,6 +139,10 @@ class KubernetesMethod:
         """Re-evaluate a login for token renewal: check its service account against the current role."""
         return await _ROLES.login_now(metadata, view, _check)
 
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report roles that can never match, or that accept more than is safe."""
+        return _ROLES.diagnose(view)
+
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, config = ctx.data["role"].lower(), await _SETTINGS.load(view)
@@ -124,13 +152,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the JWT is malformed")
     if not config.disable_iss_validation and _issuer(token) != (config.issuer or _ISSUER):
         raise LoginRejected("the iss claim does not match the configured issuer")
+    if config.pem_keys:
+        verify_jwt(token, [read_public_key(pem, "pem_keys") for pem in config.pem_keys], ())
+    reviewer = config.token_reviewer_jwt or token
     review_result = await ctx.compute(
-        reviewed,
-        config.kubernetes_host,
-        config.kubernetes_ca_cert,
-        config.token_reviewer_jwt or token,
-        token,
-        role.audience,
+        reviewed, config.kubernetes_host, config.kubernetes_ca_cert, reviewer, token, role.audience
     )
     if review_result is None:
         raise LoginRejected("the API server rejected the token, or the token lacks the role's audience")
@@ -141,9 +167,15 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         "service_account_namespace": namespace,
         "service_account_uid": uid,
     }
-    _check(role, metadata)
+    known = {}
+    if role.bound_service_account_namespace_selector and not _matches_any(
+        role.bound_service_account_namespaces, namespace
+    ):
+        labels = await ctx.compute(read_labels, config.kubernetes_host, config.kubernetes_ca_cert, reviewer, namespace)
+        known[_LABELS] = json.dumps(labels)
+    _check(role, metadata | known)
     alias = uid if role.alias_name_source == _BY_UID else f"{namespace}/{account}"
-    return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata)
+    return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, known=known)
 
 
 def _issuer(token: str) -> Any:
@@ -156,9 +188,29 @@ def _issuer(token: str) -> Any:
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
     """Raise Refused unless the role accepts the service account."""
-    for name in ("service_account_name", "service_account_namespace"):
-        if not {metadata[name], "*"} & set(getattr(role, f"bound_{name}s")):
-            raise LoginRejected(f"the service account does not match bound_{name}s")
+    if not _matches_any(role.bound_service_account_names, metadata["service_account_name"]):
+        raise LoginRejected("the service account does not match bound_service_account_names")
+    if _matches_any(role.bound_service_account_namespaces, metadata["service_account_namespace"]):
+        return
+    selector = role.bound_service_account_namespace_selector
+    if not selector or _LABELS not in metadata:
+        raise LoginRejected("the service account does not match bound_service_account_namespaces")
+    if not matches_selector(selector, json.loads(metadata[_LABELS])):
+        raise LoginRejected("the namespace does not match bound_service_account_namespace_selector")
+
+
+def _matches_any(patterns: Sequence[str], name: str) -> bool:
+    return any(matches(pattern, name) for pattern in patterns)
+
+
+def read_labels(host: str, ca_pem: str, reviewer: str, namespace: str) -> dict[str, str]:
+    """Return a namespace's labels. Blocks. Raises Unavailable, also if the reviewer may not read the namespace."""
+    url = f"{host.rstrip('/')}/api/v1/namespaces/{quote(namespace, safe='')}"
+    document = fetch_json(_WHO, url, ca_pem, "", (("Authorization", f"Bearer {reviewer}"),))
+    try:
+        return msgspec.convert(document["metadata"].get("labels") or {}, dict[str, str])
+    except (KeyError, AttributeError, msgspec.ValidationError):
+        raise Unavailable(f"{_WHO} returned a malformed namespace") from None
 
 
 def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:
@@ -187,30 +239,38 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     check_url(ctx.data["kubernetes_host"], "kubernetes_host")
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
+    for pem in ctx.data["pem_keys"]:
+        read_public_key(pem, "pem_keys")
+    if ctx.data["pem_keys"]:
+        (await view.feature_level()).require(FeatureLevel.V0_3, "pem_keys")
     updates = {name: ctx.data[name] for name in _CONFIG if ctx.data[name] is not None}
     return Config(**{**updates, **{name: updates[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}})
 
 
 def _config_response(config: Config) -> dict[str, Any]:
     fields = {name: getattr(config, name) for name in _CONFIG if name != "token_reviewer_jwt"}
-    return {**fields, "pem_keys": [], "token_reviewer_jwt_set": bool(config.token_reviewer_jwt)}
+    return {**fields, "pem_keys": list(config.pem_keys), "token_reviewer_jwt_set": bool(config.token_reviewer_jwt)}
 
 
 def _check_role(role: Role) -> Sequence[str]:
-    for name in ("bound_service_account_names", "bound_service_account_namespaces"):
-        if not getattr(role, name):
+    selector = role.bound_service_account_namespace_selector
+    for name, valid in _PATTERNS.items():
+        if not getattr(role, name) and not (selector and name == "bound_service_account_namespaces"):
             raise InvalidArgument(f"{name} is missing: list the names, or use * for all", field=name)
-    if "*" in role.bound_service_account_names and "*" in role.bound_service_account_namespaces:
-        raise InvalidArgument(
-            "the role would accept every pod: restrict the service account names or the namespaces",
-            field="bound_service_account_names",
-        )
-    return (
-        () if role.audience else ("without audience, the role also accepts tokens that were issued for other services",)
-    )
+        if not all(map(valid.fullmatch, getattr(role, name))):
+            raise InvalidArgument(
+                f"an entry of {name} can never match: use a lowercase Kubernetes name, with * as the only wildcard",
+                field=name,
+            )
+    warnings = []
+    if all(any(not pattern.strip("*") for pattern in getattr(role, name)) for name in _PATTERNS):
+        warnings.append("the role accepts every pod: restrict the service account names or the namespaces")
+    if not role.audience:
+        warnings.append("without audience, the role also accepts tokens that were issued for other services")
+    return warnings
 
 
-_ROLES = Roles(Role, _ROLE, _check_role)
+_ROLES = Roles(Role, _ROLE, _check_role, gated=("bound_service_account_namespace_selector",))
 
 _SETTINGS = Settings(
     Config, _CONFIG, _config_from_request, _config_response, help="Configure access to the Kubernetes API server."

@@ -14,7 +14,7 @@ from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole
+from holdfast.auth.common.roles import AnyRole, reject_templates
 from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
 
@@ -25,6 +25,17 @@ _CHAIN_MAX = 16
 _BLOCK = re.compile("-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----")
 _STRINGS = frozenset((0x0C, 0x12, 0x13, 0x14, 0x16, 0x1B))
 """The ASN.1 tags of UTF8String, NumericString, PrintableString, T61String, IA5String and GeneralString."""
+
+_HEX = "hex:"
+_OID = r"[012](\.(0|[1-9][0-9]*))+"
+_FORMS = {
+    "allowed_dns_sans": (r"[ -~]+", "of a DNS name in ASCII (Punycode)"),
+    "allowed_email_sans": (r".*[@*].*", "NAME@DOMAIN"),
+    "allowed_uri_sans": (r".*[:*].*", "SCHEME:REST"),
+    "required_extensions": (rf"{_OID}:.*|{_HEX}{_OID}:[0-9a-fA-F*]+", "OID:VALUE or hex:OID:HEX, with a dotted OID"),
+    "allowed_metadata_extensions": (_OID, "of a dotted OID"),
+}
+"""For each role parameter, the regular expression and the description of the entries that can match."""
 
 _UNREADABLE = (ValueError, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType)
 
@@ -50,6 +61,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     ocsp_ca_certificates: str = ""
     ocsp_fail_open: bool = False
     ocsp_query_all_servers: bool = False
+    ocsp_this_update_max_age: int = 0
 
 
 class ClientCertificate:
@@ -86,11 +98,12 @@ class ClientCertificate:
         except x509.ExtensionNotFound:
             return None
 
-    def text_of(self, oid: str) -> str | None:
-        """Return the value of a string extension by its OID, or None if it is absent."""
+    def text_of(self, oid: str, *, as_hex: bool = False) -> str | None:
+        """Return the value of a string extension, or any extension's DER in hexadecimal. None if it is absent."""
         for extension in self.certificate.extensions:
             if extension.oid.dotted_string == oid:
-                return _string(extension.value.public_bytes())
+                der = extension.value.public_bytes()
+                return der.hex() if as_hex else _string(der)
         return None
 
     @property
@@ -203,10 +216,21 @@ def check(role: Role, presented: ClientCertificate) -> None:
         if allowed and not any(matches(pattern, name) for pattern in allowed for name in names if name):
             raise LoginRejected(f"the certificate does not match {member}")
     for wanted in role.required_extensions:
-        oid, _, pattern = wanted.partition(":")
-        value = presented.text_of(oid)
-        if value is None or not matches(pattern, value):
+        as_hex = wanted.startswith(_HEX)
+        oid, _, pattern = wanted.removeprefix(_HEX).partition(":")
+        value = presented.text_of(oid, as_hex=as_hex)
+        if value is None or not matches(pattern.lower() if as_hex else pattern, value):
             raise LoginRejected(f"the extension {oid} does not match required_extensions")
+
+
+def check_patterns(role: Role) -> None:
+    """Raise InvalidArgument if one of a role's patterns can match no certificate."""
+    for name, (valid, form) in _FORMS.items():
+        if not all(re.fullmatch(valid, pattern, re.DOTALL) for pattern in getattr(role, name)):
+            raise InvalidArgument(f"each entry of {name} must have the form {form}, or it can never match", field=name)
+    for name in role.__struct_fields__:
+        if name.startswith("allowed_"):
+            reject_templates(name, getattr(role, name))
 
 
 def metadata(role: Role, name: str, presented: ClientCertificate) -> Mapping[str, str]:

@@ -7,7 +7,7 @@ crls/, revoked/   CRLs (`crls.py`)
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -23,6 +23,7 @@ from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import (
     Boolean,
+    Duration,
     Field,
     HandlerContext,
     Login,
@@ -31,6 +32,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -68,7 +70,8 @@ ROLE: Mapping[str, Field] = {
     "allowed_organizational_units": _names("organizational units"),
     "allowed_organizations": _names("organizations"),
     "required_extensions": Texts(
-        "Extensions that the certificate must have, as OID:VALUE; * in a value matches any characters.", default=None
+        "Extensions that the certificate must have, as OID:VALUE or hex:OID:DER; * in a value matches any characters.",
+        default=None,
     ),
     "allowed_metadata_extensions": Texts("OIDs of the extensions to copy into token metadata.", default=None),
     "display_name": Text("Display name of the role's tokens. Defaults to the role's name.", default=None),
@@ -83,6 +86,9 @@ ROLE: Mapping[str, Field] = {
     ),
     "ocsp_fail_open": Boolean("Allow the login if the OCSP servers give no valid response."),
     "ocsp_query_all_servers": Boolean("Require every OCSP server to report the certificate as good."),
+    "ocsp_this_update_max_age": Duration(
+        "Maximum age of an OCSP response (thisUpdate); 0 for no limit before its nextUpdate."
+    ),
 }
 _LOGIN: Mapping[str, Field] = {"name": Text("Name of the role to log in with. By default all roles are tried.")}
 
@@ -138,6 +144,10 @@ class CertMethod:
                     " different or no longer accepted by the role: log in again"
                 )
         return role.params.login("", metadata=metadata)
+
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report roles that a write would reject or warn about."""
+        return _ROLES.diagnose(view)
 
     async def authorities(self, view: StorageView) -> Sequence[str]:
         """Return the PEM certificates of all roles, which the TLS listener must trust."""
@@ -207,7 +217,14 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: 
         trusted = tuple(_responders(role))
         servers, fail_open = role.ocsp_servers_override, role.ocsp_fail_open
         problem = await ctx.compute(
-            check_ocsp, chain, servers, trusted, fail_open, role.ocsp_query_all_servers, ctx.now
+            check_ocsp,
+            chain,
+            servers,
+            trusted,
+            fail_open,
+            role.ocsp_query_all_servers,
+            ctx.now,
+            role.ocsp_this_update_max_age,
         )
         if problem:
             raise Revoked(problem)
@@ -223,11 +240,7 @@ def _check_role(role: Role) -> Sequence[str]:
             "certificate is missing: provide a CA certificate or the client's own", field="certificate"
         )
     first, *others = bindings.read(role.certificate, "certificate")
-    for wanted in role.required_extensions:
-        if ":" not in wanted:
-            raise InvalidArgument(
-                "each entry of required_extensions must have the form OID:VALUE", field="required_extensions"
-            )
+    bindings.check_patterns(role)
     _responders(role)
     for url in role.ocsp_servers_override:
         check_signed_url(url, "ocsp_servers_override")
@@ -263,4 +276,6 @@ _SETTINGS = Settings(
     default=Config(),
     stays=_config_fields,
 )
-_ROLES = Roles(Role, ROLE, _check_role, path="certs")
+_ROLES = Roles(
+    Role, ROLE, _check_role, path="certs", aliases={"token_ttl": "lease"}, gated=("ocsp_this_update_max_age",)
+)

@@ -27,7 +27,7 @@ SKEW = timedelta(minutes=5)
 """The allowed clock skew."""
 
 FRESH = timedelta(hours=1)
-"""The validity of an OCSP response that has no nextUpdate."""
+"""The validity of an OCSP response that has no nextUpdate, unless the role sets ocsp_this_update_max_age."""
 
 _WHO_LISTS = "the CRL server"
 _WHO_ANSWERS = "the OCSP server"
@@ -155,6 +155,7 @@ def check_ocsp(
     fail_open: bool,  # noqa: FBT001  (`compute` passes arguments by position)
     every_server: bool,  # noqa: FBT001
     now: datetime,
+    max_age_s: int = 0,
 ) -> str:
     """Check a certificate chain with OCSP. Returns the reason to reject it, or "". Blocks.
 
@@ -162,13 +163,14 @@ def check_ocsp(
     role's servers often do not serve its issuer.
 
     trusted: responders besides the CA. every_server: whether all servers must report the certificate as good.
+    max_age_s: the maximum age of a response's thisUpdate, or 0 for no limit before its nextUpdate.
     """
     unreachable: set[str] = set()
     for certificate, issuer in pairwise(chain):
         is_leaf, problem, good = certificate is chain[0], "no OCSP server is configured", 0
         for server in [url for url in servers if url not in unreachable]:
             try:
-                if not _is_good(certificate, issuer, server, trusted, now):
+                if not _is_good(certificate, issuer, server, trusted, now, max_age_s):
                     what = "the certificate" if is_leaf else "a CA certificate in the chain"
                     return f"an OCSP server reports that {what} was revoked"
             except Unavailable as error:
@@ -190,6 +192,7 @@ def _is_good(
     server: str,
     trusted: Sequence[x509.Certificate],
     now: datetime,
+    max_age_s: int,
 ) -> bool:
     """Return whether an OCSP server reports the certificate as good. Raises Unavailable without a valid response."""
     ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
@@ -216,7 +219,10 @@ def _is_good(
             on_hold = single_response.revocation_reason is x509.ReasonFlags.certificate_hold
             if status is ocsp.OCSPCertStatus.REVOKED and not on_hold:
                 return False  # revocation is permanent, so even an old response proves it
-            ends = single_response.next_update_utc or single_response.this_update_utc + FRESH
+            max_age = timedelta(seconds=max_age_s)
+            if max_age and now - single_response.this_update_utc > max_age:
+                raise Unavailable(f"the response of {_WHO_ANSWERS} is older than ocsp_this_update_max_age")
+            ends = single_response.next_update_utc or single_response.this_update_utc + (max_age or FRESH)
             if not single_response.this_update_utc - SKEW <= now <= ends + SKEW:
                 raise Unavailable(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
             if status is ocsp.OCSPCertStatus.UNKNOWN:

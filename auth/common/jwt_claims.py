@@ -10,8 +10,9 @@ import jwt
 import msgspec
 
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole
+from holdfast.auth.common.roles import AnyRole, reject_templates
 from holdfast.core.plugin.forms import matches
+from holdfast.proto.errors import InvalidArgument
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
 """Only asymmetric algorithms are supported."""
@@ -43,6 +44,8 @@ class Role(AnyRole, frozen=True, kw_only=True):
     clock_skew_leeway: int = 0
     expiration_leeway: int = 0
     not_before_leeway: int = 0
+    max_age: int = 0
+    user_claim_json_pointer: bool = False
 
 
 def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:
@@ -125,6 +128,8 @@ def _check_times(role: Role, claims: Mapping[str, Any], now: float) -> None:
         raise LoginRejected("the JWT has expired")
     if now < begins - skew or now < issued - skew:
         raise LoginRejected("the JWT is not valid yet: check the clocks")
+    if role.max_age and now > _number(claims.get("auth_time")) + role.max_age + skew:
+        raise LoginRejected("the auth_time claim is missing or older than max_age")
 
 
 def claim(claims: Mapping[str, Any], name: str) -> Any:
@@ -179,6 +184,27 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
     if not value.isprintable() or len(value.encode()) > NAME_BYTES_MAX:
         raise LoginRejected("the claim in user_claim is too long or has control characters")
     return value
+
+
+def check_patterns(role: Role) -> list[str]:
+    """Raise InvalidArgument for a bound claim that can never match. Return a warning for each "*" that is literal."""
+    if not all(map(_claim_strings, role.bound_claims.values())):
+        raise InvalidArgument("a claim in bound_claims has no value, so it can never match", field="bound_claims")
+    patterns = {
+        "bound_subject": [role.bound_subject],
+        "bound_audiences": role.bound_audiences,
+        "bound_claims": [text for values in role.bound_claims.values() for text in _claim_strings(values)],
+        "allowed_redirect_uris": role.allowed_redirect_uris,
+    }
+    for name, values in patterns.items():
+        reject_templates(name, values)
+    if role.bound_claims_type == "glob":
+        del patterns["bound_claims"]
+    return [
+        f'"*" in {name} matches only itself: it is a wildcard only in bound_claims with bound_claims_type=glob'
+        for name, values in patterns.items()
+        if any("*" in value for value in values)
+    ]
 
 
 def _claim_strings(value: Any) -> list[str]:

@@ -109,7 +109,7 @@ def parse(keys: str) -> Sequence[jwt.PyJWK]:
 
 
 @lru_cache(maxsize=64)
-def read_public_key(pem: str) -> Any:
+def read_public_key(pem: str, field: str = "jwt_validation_pubkeys") -> Any:
     """Parse a PEM public key or certificate into a public key. Raises InvalidArgument."""
     try:
         encoded = pem.strip().encode()
@@ -118,8 +118,7 @@ def read_public_key(pem: str) -> Any:
         return load_pem_public_key(encoded)
     except (ValueError, UnsupportedAlgorithm):
         raise InvalidArgument(
-            "an entry of jwt_validation_pubkeys is not a PEM-encoded public key or certificate",
-            field="jwt_validation_pubkeys",
+            f"an entry of {field} is not a PEM-encoded public key or certificate", field=field
         ) from None
 
 

@@ -6,25 +6,37 @@ roles/<name>   a role: a subclass of `AnyRole`
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
 import msgspec
 
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network
-from holdfast.core.plugin import Field, HandlerContext, Login, StorageView
+from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Login, StorageView
+from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.proto.errors import InvalidArgument
 
 _OLDER = {f"token_{name}": name for name in ("policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs")}
 """Deprecated parameter names, which most Vault guides still use."""
 
-_TOKEN_MEMBERS: Mapping[str, Field] = {
-    **TOKEN_FIELDS,
-    **{older: dataclasses.replace(TOKEN_FIELDS[name], deprecated=name) for name, older in _OLDER.items()},
-}
+
+def deprecated_fields(aliases: Mapping[str, str]) -> dict[str, Field]:
+    """Declare the deprecated names of token parameters. aliases: as in `TokenParams.changed`."""
+    return {alias: dataclasses.replace(TOKEN_FIELDS[name], deprecated=name) for name, alias in aliases.items()}
+
+
+_TOKEN_MEMBERS: Mapping[str, Field] = {**TOKEN_FIELDS, **deprecated_fields(_OLDER)}
 
 T = TypeVar("T", bound="AnyRole")
+
+
+def reject_templates(name: str, patterns: Sequence[str]) -> None:
+    """Raise InvalidArgument if a role parameter contains an identity template, which could never match."""
+    if any(re.search(r"\{\{\s*identity\.", pattern) for pattern in patterns):
+        raise InvalidArgument(f"{name} cannot contain an identity template: a login has no entity yet", field=name)
 
 
 class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +53,8 @@ class Roles(Records[T]):
     check: raises InvalidArgument for an invalid role, and returns warnings.
     path: the API path. plural: a second list path, which Vault's clients use.
     finish: completes a role before it is stored, and may contact external services.
+    aliases: further deprecated names, by token parameter. They apply if neither of its other names is set.
+    gated: parameters that releases before 0.3.0 would not enforce. Setting one requires that feature level.
     """
 
     def __init__(
@@ -52,11 +66,14 @@ class Roles(Records[T]):
         path: str = "role",
         plural: str = "",
         finish: Callable[[HandlerContext, StorageView, T], Awaitable[T]] | None = None,
+        aliases: Mapping[str, str] | None = None,
+        gated: Sequence[str] = (),
     ) -> None:
+        self._aliases, self._gated = aliases or {}, gated
         super().__init__(
             kind,
             "roles",
-            {**members, **_TOKEN_MEMBERS},
+            {**members, **_TOKEN_MEMBERS, **deprecated_fields(self._aliases)},
             at=path,
             lists=[name for name in (path, plural) if name],
             one="role",
@@ -72,7 +89,14 @@ class Roles(Records[T]):
             before or self.kind(),
             {name: ctx.data[name] for name in self._own if ctx.data[name] is not None},
         )
-        role = msgspec.structs.replace(role, **updates, params=role.params.changed(ctx.data, aliases=_OLDER))
+        for name in self._gated:
+            if updates.get(name):
+                (await view.feature_level()).require(FeatureLevel.V0_3, name)
+        data = {**ctx.data}
+        for name, alias in self._aliases.items():
+            if data[_OLDER[name]] is None:
+                data[_OLDER[name]] = data[alias]
+        role = msgspec.structs.replace(role, **updates, params=role.params.changed(data, aliases=_OLDER))
         warnings = self._check(role)
         return role if self._finish is None else await self._finish(ctx, view, role), warnings
 
@@ -82,6 +106,14 @@ class Roles(Records[T]):
             own["role_id"] = record.role_id
         presented = {name: list(value) if isinstance(value, tuple) else value for name, value in own.items()}
         return {**presented, **record.params.to_response()}
+
+    async def diagnose(self, view: StorageView) -> AsyncIterator[Finding]:
+        """Report the roles that a write would reject or warn about."""
+        async for name, role in stored_records(view, self.folder, self.kind):
+            path = f"{self._at}/{name}"
+            findings = revalidate(path, self._check, role)
+            for finding in findings or [Finding(path, text, "review the role") for text in self._check(role)]:
+                yield finding
 
     async def admitting(self, ctx: HandlerContext, view: StorageView, name: str) -> T:
         """Load the role for a login. Raises Refused if it does not exist or excludes the client's address."""

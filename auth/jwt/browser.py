@@ -88,7 +88,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         "client_id": config.client_id,
         "redirect_uri": wanted,
         "nonce": state.nonce,
-        "scope": scopes(role),
+        **role_parameters(role),
         "state": sealed(ctx, config, state),
         "code_challenge": challenge.decode(),
         "code_challenge_method": "S256",
@@ -102,9 +102,10 @@ def allows_redirect(role: Role, uri: str) -> bool:
     return any(_same(uri, allowed) for allowed in role.allowed_redirect_uris)
 
 
-def scopes(role: Role) -> str:
-    """Return the scope parameter for a role."""
-    return " ".join(dict.fromkeys(("openid", *role.oidc_scopes)))
+def role_parameters(role: Role) -> dict[str, str]:
+    """Return the parameters of an authorization request that the role determines."""
+    scope = " ".join(dict.fromkeys(("openid", *role.oidc_scopes)))
+    return {"scope": scope} | ({"max_age": str(role.max_age)} if role.max_age else {})
 
 
 def sealed(ctx: HandlerContext, config: Config, state: Any) -> str:

@@ -37,7 +37,7 @@ class State(browser.AnyState, frozen=True):
 async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: str, role: Role) -> dict[str, Any]:
     """Start a login and return the verification URL, user code, poll interval and state. Raises Unavailable."""
     place = await _endpoint(ctx, view, config, "device_authorization_endpoint")
-    body = (("client_id", config.client_id), ("scope", browser.scopes(role)))
+    body = (("client_id", config.client_id), *browser.role_parameters(role).items())
     response = await ctx.compute(browser.post_form, place, config, body)
     try:
         ends = int(ctx.now.timestamp()) + int(response["expires_in"])

@@ -10,7 +10,7 @@ A rejected client gets a generic error. `explain/<role>` gives the reason to cal
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -40,6 +40,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.proto.errors import InvalidArgument
 
 _REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not match the role"
@@ -88,6 +89,10 @@ ROLE: Mapping[str, Field] = {
     "allowed_redirect_uris": Texts("Allowed values of redirect_uri in OIDC logins.", default=None),
     "oidc_scopes": Texts("OIDC scopes to request in addition to openid.", default=None),
     "user_claim": Text("Claim that identifies the user and becomes the entity alias.", default=None),
+    "user_claim_json_pointer": Boolean(
+        "Accepted for compatibility with Vault: a user_claim that begins with / is always a JSON pointer."
+    ),
+    "max_age": Duration("For OIDC logins: the maximum time since the user last authenticated at the provider."),
     "bound_audiences": Texts("Accepted audiences. The aud claim must contain at least one of them.", default=None),
     "bound_subject": Text("Required value of the sub claim.", default=None),
     "bound_claims": Object(
@@ -185,6 +190,10 @@ class JwtMethod:
                 unauthenticated=True,
             ),
         )
+
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report roles that a write would reject or warn about."""
+        return _ROLES.diagnose(view)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
@@ -364,23 +373,26 @@ def _check(role: Role) -> Sequence[str]:
         raise InvalidArgument(
             "user_claim is missing: name the claim that identifies the user, such as sub", field="user_claim"
         )
+    warnings = claims.check_patterns(role)
     if role.role_type == "oidc":
         if not role.allowed_redirect_uris and role.callback_mode != "device":
             raise InvalidArgument(
                 f"allowed_redirect_uris is missing: the command-line client uses {browser.COMMAND_URI}",
                 field="allowed_redirect_uris",
             )
-        return ()  # the audience defaults to the client ID
+        return warnings  # the audience defaults to the client ID
+    if role.max_age:
+        raise InvalidArgument("max_age applies only to roles with role_type=oidc", field="max_age")
     if not (role.bound_audiences or role.bound_subject or role.bound_claims or role.params.token_bound_cidrs):
         raise InvalidArgument(
             "the role would accept every JWT of this issuer: set bound_audiences, bound_subject, bound_claims"
             " or token_bound_cidrs",
             field="bound_audiences",
         )
-    return ()
+    return warnings
 
 
-_ROLES = Roles(Role, ROLE, _check)
+_ROLES = Roles(Role, ROLE, _check, gated=("max_age",))
 
 
 _SETTINGS = Settings(

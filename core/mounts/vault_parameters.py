@@ -83,8 +83,6 @@ _JWT = (
     Rejected("provider_config distributed_claim_access_token", "groups are read only from the token's groups_claim"),
     Rejected("oidc_response_mode", "the provider must respond in the query", accepts=("query",)),
     Rejected("oidc_response_types", "only the authorization code flow is available", accepts=("code",)),
-    Rejected("max_age", "the time of authentication is not checked"),
-    Rejected("user_claim_json_pointer", "user_claim must name a top-level claim"),
     Harmless("unsupported_critical_cert_extensions", "a certificate with an unknown critical extension is rejected"),
     Harmless("verbose_oidc_logging", "tokens and claims are never logged"),
 )
@@ -97,7 +95,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("recovery_shares recovery_threshold", "use secret_shares and secret_threshold"),
         Harmless("stored_shares", "auto-unseal providers do not store key shares"),
         Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
-        Rejected("user_lockout_config", "the lockout settings are fixed"),
         Rejected("external_entropy_access", "random bytes come from the operating system"),
         Rejected("entropy_source", "random bytes come from the operating system", accepts=("platform",)),
         Harmless("seal_wrap", "all stored data is encrypted with the keyring, which the seal protects"),
@@ -142,8 +139,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "auth/cert": (
         _ALIAS_METADATA,
-        Rejected("lease", "use token_ttl"),
-        Rejected("ocsp_this_update_max_age", "the age of OCSP responses is not configurable"),
         Harmless("ocsp_max_retries", "the client retries a failed login"),
         Harmless("ocsp_cache_size role_cache_size", "it affects only performance"),
         Harmless("enable_metadata_on_failures", "the reason for a failed login is in the node's log"),
@@ -160,10 +155,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("gce_metadata iam_metadata", "the alias metadata is not configurable", accepts=("default",)),
         Harmless("google_certs_endpoint", "Vault ignores it too"),
     ),
-    "auth/github": (
-        _ALIAS_METADATA,
-        Rejected("ttl max_ttl", "use token_ttl and token_max_ttl"),
-    ),
+    "auth/github": (_ALIAS_METADATA,),
     "auth/jwt": _JWT,
     "auth/kerberos": (
         *_LDAP_LOGIN,
@@ -173,8 +165,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "auth/kubernetes": (
         _ALIAS_METADATA,
-        Rejected("bound_service_account_namespace_selector", "use bound_service_account_namespaces"),
-        Rejected("pem_keys", "only the API server verifies tokens"),
         Rejected("use_annotations_as_alias_metadata", "set custom_metadata on the entity alias instead"),
     ),
     "auth/ldap": (

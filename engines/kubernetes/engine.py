@@ -32,11 +32,12 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
+from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
-from holdfast.engines.kubernetes.manifests import Rules, Selector, parse_rules
+from holdfast.engines.kubernetes.manifests import Rules, parse_rules
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CONFIG = "config"

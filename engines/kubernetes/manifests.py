@@ -1,32 +1,15 @@
-"""Parsing of the RBAC rules and label selectors that roles store as JSON or YAML. No I/O."""
+"""Parsing of the RBAC rules that roles store as JSON or YAML. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-import yaml
-
 from holdfast.core.plugin import Text
+from holdfast.core.plugin.helpers.label_selectors import matches_selector, parse_document
 from holdfast.proto.errors import InvalidArgument
 
-_OPERATORS = {
-    "In": lambda value, values: value in values,
-    "NotIn": lambda value, values: value not in values,
-    "Exists": lambda value, values: value is not None,  # noqa: ARG005
-    "DoesNotExist": lambda value, values: value is None,  # noqa: ARG005
-}
-
-
-def parse_document(text: str) -> Any:
-    """Parse JSON or YAML, returning None if it is invalid. YAML aliases are rejected: a few can expand to gigabytes."""
-    try:
-        if any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(text, yaml.SafeLoader)):
-            return None
-        return yaml.safe_load(text)
-    except (yaml.YAMLError, ValueError, RecursionError):
-        return None
+__all__ = ["Rules", "matches_selector", "parse_rules"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,35 +36,3 @@ def parse_rules(text: str) -> list[dict[str, Any]]:
     rules = document.get("rules") if isinstance(document, dict) else None
     valid = isinstance(rules, list) and all(isinstance(rule, dict) and rule.get("verbs") for rule in rules)
     return rules if valid and rules else []
-
-
-@dataclass(frozen=True, kw_only=True)
-class Selector(Text):
-    """A label selector parameter: a JSON or YAML string with matchLabels and matchExpressions."""
-
-    bytes_max: int = 16 * 1024
-    kind: ClassVar[str] = "label selector in JSON or YAML"
-
-    def read(self, value: Any, name: str) -> Any:
-        """Validate the string and return it unchanged."""
-        text = super().read(value, name)
-        try:
-            _ = text and matches_selector(text, {})
-        except (ValueError, TypeError, KeyError, AttributeError):
-            raise InvalidArgument(
-                f'{name} must be a label selector such as {{"matchLabels": {{"tier": "web"}}}}', field=name
-            ) from None
-        return text
-
-
-def matches_selector(text: str, labels: Mapping[str, str]) -> bool:
-    """Return whether the labels match the selector. Raises ValueError or a similar error for an invalid selector."""
-    selector = parse_document(text)
-    if not isinstance(selector, dict) or not selector or selector.keys() - {"matchLabels", "matchExpressions"}:
-        raise ValueError("no selector")
-    matches = [labels.get(name) == value for name, value in (selector.get("matchLabels") or {}).items()]
-    matches += [
-        _OPERATORS[expression["operator"]](labels.get(expression["key"]), tuple(expression.get("values") or ()))
-        for expression in selector.get("matchExpressions") or ()
-    ]
-    return all(matches)

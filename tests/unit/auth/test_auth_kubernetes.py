@@ -1,0 +1,144 @@
+"""Which pods a Kubernetes role accepts, with a mock of the API server."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import jwt
+import msgspec
+import pytest
+from support.answering import Asked, answering
+from support.core_node import CoreNode
+from support.issuer import Issuer
+from support.stored_state import findings, set_feature_level, store_in_mount
+
+from holdfast.auth.kubernetes import KubernetesMethod, Role
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
+from holdfast.storage.feature_level import FeatureLevel
+
+NAMES, NAMESPACES = "bound_service_account_names", "bound_service_account_namespaces"
+SELECTOR = "bound_service_account_namespace_selector"
+LABELS = {"shop": {"tier": "web"}, "team-a": {"tier": "db"}, "bare": None}
+SIGNER = Issuer()
+
+
+def api_server(request: Asked) -> tuple[int, bytes]:
+    """Authenticate every token as the service account in its sub claim."""
+    if request.method == "GET":
+        name = request.path.removeprefix("/api/v1/namespaces/")
+        return (200, json.dumps({"metadata": {"labels": LABELS[name]}}).encode()) if name in LABELS else (403, b"{}")
+    subject = jwt.decode(json.loads(request.body)["spec"]["token"], options={"verify_signature": False})["sub"]
+    user = {"username": f"system:serviceaccount:{subject}", "uid": subject}
+    return 201, json.dumps({"status": {"authenticated": True, "audiences": ["holdfast"], "user": user}}).encode()
+
+
+@pytest.fixture(scope="module")
+def host() -> Iterator[str]:
+    with answering(api_server) as url:
+        yield url
+
+
+async def node_with(host: str) -> CoreNode:
+    node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/kubernetes")
+    await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": host})
+    return node
+
+
+async def write_role(node: CoreNode, data: dict[str, str]) -> tuple[str, ...]:
+    request = node.request("update", "auth/kubernetes/role/web", {"audience": "holdfast", **data})
+    return (await node.core.handle(request)).warnings
+
+
+async def log_in(node: CoreNode, account: str, signer: Issuer = SIGNER) -> dict[str, Any]:
+    return await node.auth("auth/kubernetes/login", {"role": "web", "jwt": signer.token(sub=account)}, token="")
+
+
+async def test_names_and_namespaces_are_globs(host: str) -> None:
+    node = await node_with(host)
+    assert not await write_role(node, {NAMES: "web-*,*-api", NAMESPACES: "team-*"})
+    for account in ("team-a:web-1", "team-b:orders-api"):
+        await log_in(node, account)
+    for account in ("team-a:db", "shop:web-1", "my-team-a:web-1"):
+        with pytest.raises(Unauthenticated):
+            await log_in(node, account)
+    assert await findings(node) == []
+
+
+async def test_a_role_for_every_pod_is_accepted_with_a_warning_and_reported(host: str) -> None:
+    node = await node_with(host)
+    (warning,) = await write_role(node, {NAMES: "*", NAMESPACES: "shop,**"})
+    assert "every pod" in warning
+    await log_in(node, "any:pod")
+    assert await findings(node) == [("auth/kubernetes/role/web", "warn")]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        {NAMES: "Web"},
+        {NAMES: "shop:web"},
+        {NAMES: "web-?"},
+        {NAMESPACES: "a.b"},
+        {NAMESPACES: "{{identity.entity.name}}"},
+        {NAMESPACES: ""},
+        {SELECTOR: "matchLabels: {enabled: true}"},
+        {SELECTOR: "matchLabels: {tier: null}"},
+        {SELECTOR: "matchExpressions: [{key: tier, operator: In}]"},
+        {SELECTOR: "matchExpressions: [{key: tier, operator: NotIn, values: db}]"},
+    ],
+)
+async def test_a_pattern_that_cannot_work_is_rejected(host: str, data: dict[str, str]) -> None:
+    node = await node_with(host)
+    with pytest.raises(InvalidArgument) as caught:
+        await write_role(node, {NAMES: "web", NAMESPACES: "shop", **data})
+    assert caught.value.field in data
+
+
+async def test_a_stored_role_with_such_a_pattern_still_works_and_is_reported(host: str) -> None:
+    node = await node_with(host)
+    role = Role(bound_service_account_names=("Db", "web"), bound_service_account_namespaces=("shop",))
+    await store_in_mount(node, "auth/kubernetes/", "roles/web", msgspec.msgpack.encode(role))
+    await log_in(node, "shop:web")
+    with pytest.raises(Unauthenticated):
+        await log_in(node, "shop:db")
+    assert await findings(node) == [("auth/kubernetes/role/web", "fail")]
+
+
+async def test_a_selector_accepts_further_namespaces_and_applies_to_renewals(host: str) -> None:
+    node = await node_with(host)
+    await write_role(node, {NAMES: "web", NAMESPACES: "listed", SELECTOR: "matchLabels: {tier: web}"})
+    await log_in(node, "listed:web")
+    token = (await log_in(node, "shop:web"))["client_token"]
+    for account in ("team-a:web", "bare:web", "shop:db"):
+        with pytest.raises(Unauthenticated):
+            await log_in(node, account)
+    with pytest.raises(Unavailable):
+        await log_in(node, "unreadable:web")
+    await node.auth("auth/token/renew-self", token=token)
+    await write_role(node, {NAMESPACES: "", SELECTOR: "matchLabels: {tier: db}"})
+    with pytest.raises(FailedPrecondition, match="log in again"):
+        await node.auth("auth/token/renew-self", token=token)
+
+
+async def test_one_of_pem_keys_must_have_signed_the_token(host: str) -> None:
+    node = await node_with(host)
+    await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
+    with pytest.raises(InvalidArgument, match="pem_keys"):
+        await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": host, "pem_keys": "no key"})
+    await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": host, "pem_keys": [SIGNER.pem()]})
+    await log_in(node, "shop:web")
+    with pytest.raises(Unauthenticated):
+        await log_in(node, "shop:web", Issuer())
+
+
+async def test_restrictions_that_older_nodes_would_ignore_need_the_feature_level(host: str) -> None:
+    node = await node_with(host)
+    await set_feature_level(node, min(FeatureLevel))
+    await write_role(node, {NAMES: "web", NAMESPACES: "shop", SELECTOR: ""})
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await write_role(node, {SELECTOR: "matchLabels: {tier: web}"})
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await node.ask(
+            "update", "auth/kubernetes/config", {"kubernetes_host": "https://k8s.test", "pem_keys": [SIGNER.pem()]}
+        )
