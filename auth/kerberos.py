@@ -37,6 +37,7 @@ from holdfast.common import gssapi
 from holdfast.core.plugin import (
     Base64,
     Boolean,
+    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -93,10 +94,20 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Groups(msgspec.Struct, frozen=True, kw_only=True):
-    """The LDAP server for group lookups."""
+    """The LDAP server for group lookups. params: the token parameters, used only until there is a Config."""
 
     format: int = 1
     directory: Directory
+    params: TokenParams = TokenParams()
+
+
+class _LdapSettings(Settings[Groups]):
+    """`config/ldap`. Vault has the token parameters here, so this path and `config` share one set of them."""
+
+    async def find(self, view: StorageView) -> Groups | None:
+        """Return the stored record with the current token parameters."""
+        groups, config = await super().find(view), await _SETTINGS.find(view)
+        return groups if groups is None or config is None else msgspec.structs.replace(groups, params=config.params)
 
 
 class KerberosMethod:
@@ -256,7 +267,7 @@ def principals_in(keytab: bytes) -> Sequence[str]:
     return principals
 
 
-async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     account = ctx.data["service_account"]
     held = [
         principal
@@ -265,7 +276,8 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     ]
     if not held:
         raise InvalidArgument("keytab contains no key for service_account", field="service_account")
-    params = (TokenParams() if before is None else before.params).changed(ctx.data)
+    current = before or await _GROUPS.find(view)
+    params = (TokenParams() if current is None else current.params).changed(ctx.data)
     return Config(
         keytab=ctx.data["keytab"],
         service_account=held[0],
@@ -282,7 +294,15 @@ def _config_response(config: Config) -> dict[str, Any]:
 
 
 async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:
-    return Groups(directory=await directory_from_request(view, ctx.data, None if before is None else before.directory))
+    directory = await directory_from_request(view, ctx.data, None if before is None else before.directory)
+    config = await _SETTINGS.find(view)
+    current = config or before
+    params = (TokenParams() if current is None else current.params).changed(ctx.data)
+    if config is not None:
+        view.put("config", msgspec.msgpack.encode(msgspec.structs.replace(config, params=params)))
+    elif params != TokenParams():  # an older release would drop them when it writes the Config
+        (await view.feature_level()).require(FeatureLevel.V0_3, "setting token parameters before config is written")
+    return Groups(directory=directory, params=params)
 
 
 _SETTINGS = Settings(
@@ -292,12 +312,12 @@ _SETTINGS = Settings(
     _config_response,
     help="Configure the service's keytab and the token parameters.",
 )
-_GROUPS = Settings(
+_GROUPS = _LdapSettings(
     Groups,
-    DIRECTORY,
+    {**DIRECTORY, **TOKEN_FIELDS},
     _directory,
-    lambda groups: directory_response(groups.directory),
-    help="Configure the LDAP server for group lookups.",
+    lambda groups: {**directory_response(groups.directory), **groups.params.to_response()},
+    help="Configure the LDAP server for group lookups, and the token parameters.",
     path="config/ldap",
     stays=lambda groups: retained_parameters(groups.directory),
 )

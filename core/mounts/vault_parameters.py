@@ -62,21 +62,8 @@ _WORKLOAD_IDENTITY = (
     Rejected("identity_token_audience", "workload identity federation is not available"),
     Harmless("identity_token_ttl", "it applies only with identity_token_audience"),
 )
-_LDAP_CONNECTION = (
-    Rejected("client_tls_cert client_tls_key", "no client certificate is sent to the LDAP server"),
-    Rejected("tls_min_version", "the minimum is TLS 1.2", accepts=("tls10", "tls11", "tls12")),
-    Rejected("tls_max_version", "TLS 1.2 or 1.3 is negotiated", accepts=("tls12", "tls13")),
-    Rejected("dereference_aliases", "alias handling is not configurable", accepts=("never",)),
-    Harmless("deny_null_bind", "an empty password is always rejected"),
-)
-_LDAP_LOGIN = (
-    *_LDAP_CONNECTION,
-    _ALIAS_METADATA,
-    Rejected("anonymous_group_search use_token_groups use_pre111_group_cn_behavior", "groups come from groupfilter"),
-    Rejected("enable_samaccountname_login", "use userfilter to accept other names"),
-    Rejected("username_as_alias", "the entity alias is the directory's name for the user"),
-    Harmless("connection_timeout", "request_timeout also limits connecting"),
-)
+_NULL_BIND = Harmless("deny_null_bind", "an empty password is always rejected")
+_LDAP_LOGIN = (_ALIAS_METADATA, _NULL_BIND, Harmless("connection_timeout", "request_timeout also limits connecting"))
 _JWT = (
     _ALIAS_METADATA,
     Rejected("jwks_pairs", "use jwks_url, with one mount for each key set"),
@@ -157,12 +144,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "auth/github": (_ALIAS_METADATA,),
     "auth/jwt": _JWT,
-    "auth/kerberos": (
-        *_LDAP_LOGIN,
-        Rejected("token_bound_cidrs token_explicit_max_ttl token_max_ttl token_no_default_policy", "set it in config"),
-        Rejected("token_num_uses token_period token_policies token_ttl", "set it in config"),
-        Rejected("token_type", "set it in config", accepts=("default", "default-service")),
-    ),
+    "auth/kerberos": _LDAP_LOGIN,
     "auth/kubernetes": (
         _ALIAS_METADATA,
         Rejected("use_annotations_as_alias_metadata", "set custom_metadata on the entity alias instead"),
@@ -205,7 +187,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Harmless("version", "it applies only to reads", paths="data/*"),
     ),
     "ldap": (
-        *_LDAP_CONNECTION,
+        _NULL_BIND,
         *_ROOT_ROTATION,
         Rejected("credential_type", "only passwords are managed", accepts=("password", 1)),
         Rejected("ttl max_ttl", "set the TTLs on each role or library", paths="config"),
@@ -218,8 +200,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "pki": (
         _MANAGED_KEYS,
         Rejected("key_usage", "set it when the intermediate is signed", paths="*intermediate/*"),
-        Harmless("issuer_ref", "the role selects the issuer, as in Vault", paths="issue/* sign/*"),
-        Rejected("revocation_signature_algorithm", "the issuer's key determines how CRLs are signed"),
         Rejected("skid", "the subject key identifier is derived from the key"),
         Rejected("cert_metadata", "certificates are stored without metadata"),
         Rejected("cross_cluster_revocation unified_crl unified_crl_on_existing_paths", "there is no unified CRL"),

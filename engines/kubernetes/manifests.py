@@ -6,10 +6,8 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from holdfast.core.plugin import Text
-from holdfast.core.plugin.helpers.label_selectors import matches_selector, parse_document
+from holdfast.core.plugin.helpers.label_selectors import parse_document
 from holdfast.proto.errors import InvalidArgument
-
-__all__ = ["Rules", "matches_selector", "parse_rules"]
 
 
 @dataclass(frozen=True, kw_only=True)

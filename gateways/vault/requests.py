@@ -117,6 +117,12 @@ def parse_request(
         if lists or scans:
             method, operation = ("SCAN" if scans else "LIST"), Operation.LIST
     if method in WITH_BODY:
+        if parameters.get("recover_snapshot_id"):  # the only query parameter that changes what a write does in Vault
+            raise InvalidArgument(
+                "Holdfast does not support recover_snapshot_id on any path: restore the snapshot to another cluster"
+                " and read the object there",
+                field="recover_snapshot_id",
+            )
         parameters = _body(content_type, body)
     if method == "SCAN":
         parameters["recursive"] = True

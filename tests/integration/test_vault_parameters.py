@@ -153,3 +153,9 @@ def test_a_node_rejects_exactly_the_rejected_parameters_and_never_a_default(
         if isinstance(entry, Rejected) and item.default is not None and is_rejected(item, item.default):
             wrong.append(f"the default of {item.name} at {item.path} is rejected")
     assert not wrong
+
+
+def test_a_recovery_request_is_not_mistaken_for_a_write(node: Node) -> None:
+    node.write("cubbyhole/a", b="c")
+    assert node.http("POST", "/v1/cubbyhole/a?recover_snapshot_id=1", {"b": "d"})[0] == 400
+    assert node.read("cubbyhole/a") == {"b": "c"}

@@ -4,8 +4,6 @@ from support.core_node import CoreNode
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
-from holdfast.storage.batch import Batch, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.transaction import Transaction
 
 
@@ -20,10 +18,6 @@ async def store_in_mount(node: CoreNode, mount: str, path: str, record: bytes) -
     """Store a record in a mount of the root namespace, without validation. mount: ends in "/"."""
     table = await mount_table(Transaction(node.consensus, node.barrier), ROOT)
     await store(node, f"{table.mounts[mount].records(ROOT)}/{path}", record)
-
-
-async def set_feature_level(node: CoreNode, level: FeatureLevel) -> None:
-    await node.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", level)),)), timeout_s=1)
 
 
 async def findings(node: CoreNode) -> list[tuple[str, str]]:

@@ -9,8 +9,9 @@ import msgspec
 import pytest
 from support.answering import Asked, answering
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.issuer import Issuer
-from support.stored_state import findings, set_feature_level, store_in_mount
+from support.stored_state import findings, store_in_mount
 
 from holdfast.auth.kubernetes import KubernetesMethod, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
@@ -134,7 +135,7 @@ async def test_one_of_pem_keys_must_have_signed_the_token(host: str) -> None:
 
 async def test_restrictions_that_older_nodes_would_ignore_need_the_feature_level(host: str) -> None:
     node = await node_with(host)
-    await set_feature_level(node, min(FeatureLevel))
+    await set_level(node, min(FeatureLevel))
     await write_role(node, {NAMES: "web", NAMESPACES: "shop", SELECTOR: ""})
     with pytest.raises(FailedPrecondition, match="feature level"):
         await write_role(node, {SELECTOR: "matchLabels: {tier: web}"})

@@ -13,11 +13,14 @@ from cryptography.x509 import ocsp
 from support.answering import answering
 from support.client_certificates import Authority
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.issuer import issuer
-from support.stored_state import findings, set_feature_level, store_in_mount
+from support.samples import KEYTAB
+from support.stored_state import findings, store_in_mount
 
-from holdfast.auth import github
+from holdfast.auth import github, kerberos
 from holdfast.auth.cert import CertMethod, bindings
+from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI
 from holdfast.core.plugin import Engine
@@ -33,6 +36,29 @@ async def node_with(method: Engine) -> CoreNode:
     node = await CoreNode(methods=[method]).bootstrap()
     await node.ask("update", "sys/auth/m", {"type": method.type})
     return node
+
+
+@pytest.mark.parametrize("order", [("config", "config/ldap"), ("config/ldap", "config")])
+async def test_kerberos_obeys_the_token_parameters_of_its_ldap_path(
+    monkeypatch: pytest.MonkeyPatch, order: tuple[str, str]
+) -> None:
+    monkeypatch.setattr(kerberos, "verify_ticket", lambda *_: kerberos.TicketVerification("ada@EXAMPLE.COM", "t-1"))
+    monkeypatch.setattr(kerberos, "look_up", lambda *_: Person("uid=ada", ()))
+    node = await node_with(kerberos.KerberosMethod())
+    limits = {"token_bound_cidrs": "192.0.2.0/24", "token_max_ttl": "1h"}
+    data = {
+        "config": {"keytab": KEYTAB, "service_account": "HTTP/vault.example.com", "token_policies": "staff"},
+        "config/ldap": {"url": "ldap://127.0.0.1:1", "userdn": "ou=people", **limits},
+    }
+    for path in order:
+        await node.ask("update", f"auth/m/{path}", data[path])
+    for path in order:
+        stored = await node.ask("read", f"auth/m/{path}")
+        assert (stored["token_max_ttl"], stored["token_policies"]) == (3600, ["staff"])
+    ticket = {"authorization": "Negotiate eA=="}
+    with pytest.raises(Unauthenticated):
+        await node.auth("auth/m/login", ticket, token="", remote_address="198.51.100.1:1")
+    assert (await node.auth("auth/m/login", ticket, token="", remote_address="192.0.2.1:1"))["lease_duration"] == 3600
 
 
 async def test_github_obeys_ttl_and_max_ttl(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -167,6 +193,6 @@ async def test_a_restriction_that_older_nodes_would_ignore_needs_the_feature_lev
     method: Engine, path: str, data: dict[str, Any]
 ) -> None:
     node = await node_with(method)
-    await set_feature_level(node, min(FeatureLevel))
+    await set_level(node, min(FeatureLevel))
     with pytest.raises(FailedPrecondition, match="feature level"):
         await node.ask("update", f"auth/m/{path}", data)

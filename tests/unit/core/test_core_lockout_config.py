@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.stored_state import set_feature_level
+from support.feature_levels import set_level
 
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
@@ -84,7 +84,7 @@ async def test_a_mount_without_lockout_rejects_the_settings(mount: str) -> None:
 
 async def test_the_settings_need_a_feature_level_at_which_every_node_enforces_them() -> None:
     node = await node_with()
-    await set_feature_level(node, min(FeatureLevel))
+    await set_level(node, min(FeatureLevel))
     await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 5}})
     with pytest.raises(FailedPrecondition, match="feature level"):
         await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 2}})

@@ -15,6 +15,7 @@ from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone, in_order
 from holdfast.core.plugin.conformance.trial import START, Randomness
 from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.label_selectors import matches_selector
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws.client import AccessKey
 from holdfast.engines.aws.records import RootConfig
@@ -22,7 +23,7 @@ from holdfast.engines.gcp import GcpEngine, bindings
 from holdfast.engines.gcp.client import ApiContext
 from holdfast.engines.gcp.keys import email_of, project_of
 from holdfast.engines.kubernetes import KubernetesEngine
-from holdfast.engines.kubernetes.manifests import matches_selector, parse_rules
+from holdfast.engines.kubernetes.manifests import parse_rules
 from holdfast.engines.ldap import LdapEngine, ldif
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
