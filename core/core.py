@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any, TypeVar
 
@@ -36,7 +36,7 @@ from holdfast.core.mounts.diagnostics import Diagnostics
 from holdfast.core.mounts.introspection import Introspection
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Router, SystemMount
-from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces import canonical
@@ -44,6 +44,7 @@ from holdfast.core.namespaces.defaults import initialize_namespace
 from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
 from holdfast.core.network.guard import NetworkGuard
+from holdfast.core.network.matching import find_problem
 from holdfast.core.pipeline import idempotency, request_data
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, Forwarder, Limits
@@ -51,13 +52,14 @@ from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.deferral import Deferral
+from holdfast.core.pipeline.effect_guard import EffectGuard
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.write_path import WritePath, refusal_error, run
 from holdfast.core.pipeline.write_retries import WriteRetries
-from holdfast.core.plugin import Caller, Engine
+from holdfast.core.plugin import Caller, Engine, HandlerContext, StorageView
 from holdfast.core.plugin.times import LONGEST_TTL_S, rfc3339
 from holdfast.core.policy import Policy
 from holdfast.core.policy.approvals import approval_mounts
@@ -156,7 +158,7 @@ class Core:
         documents = Introspection(policies, lambda table, scope: router.mounted(table, scope))
         mounts = [*system_mounts(engines, methods, batch), *policy_mounts(policies, batch), *password_mounts()]
         network = network or NetworkGuard(runtime=runtime)
-        mounts += [*lockout_mounts(), *network_mounts(network, node_id), *namespace_mounts()]
+        mounts += [*lockout_mounts(), *network_mounts(network, node_id, self._find_rule_problem), *namespace_mounts()]
         mounts += lease_mounts(engines, check_side_effects)
         mounts += [
             *quota_mounts(lease_quotas),
@@ -173,7 +175,7 @@ class Core:
         self._runtime = runtime
         self._limits = limits or Limits()
         contexts = Contexts(
-            policy or policies,
+            EffectGuard(router, policy or policies, network, runtime),
             workers=WorkerPool(waiting_max=AUTHENTICATED_WAITING_MAX),
             unauthenticated=WorkerPool(name="unauthenticated", nice=UNAUTHENTICATED_NICE),
             outside=WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"),
@@ -314,11 +316,19 @@ class Core:
         """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`)."""
         return self._actions.allowed(request, asks=asks)
 
-    async def access(self, request: Request, *, before: Access | None = None) -> Access:
+    async def access(
+        self,
+        request: Request,
+        *,
+        before: Access | None = None,
+        check: Callable[[HandlerContext, StorageView], Awaitable[None]] | None = None,
+    ) -> Access:
         """Authorize a watch on a read or list path, and return the records that it covers.
 
         The check is audited like a read. If `before` is given and access is still allowed, there is no audit entry and
         no MFA check. Raises the same errors as `handle`.
+
+        check: the engine's own check. What it reads is not part of the result, since every write would change that.
         """
         self._check_serving()
         call = self._accept(request)
@@ -337,9 +347,15 @@ class Core:
                     "a token with a use limit cannot start a watch: use a token without `num_uses`"
                 )
             admitted = await self._admission.route(call, txn, token, stream=True)
+
+            def context() -> HandlerContext:
+                return self._admission.context_of(call, self._committer.transaction(), admitted.route, token, ())
+
+            if check is not None:
+                await check(admitted.context, self._committer.transaction().view(admitted.route.view_prefix))
             if before is None:
                 await call.trail.decision()
-            return access_of(admitted, txn, call.settled)
+            return access_of(admitted, txn, call.settled, context)
 
         access = await self._actions.with_authorization(
             call, lambda: self._audited(call, self._committer.current(call, decide))
@@ -396,6 +412,9 @@ class Core:
         if refuse != self.refuse:
             self.refuse, self._actions.check_tokens = refuse, check_tokens
             self.forget()
+
+    async def _find_rule_problem(self, scope: Scope, path: str) -> str:
+        return await find_problem(self._committer.transaction(), scope, path, self._router.patterns)
 
     # --- reads
 

@@ -132,8 +132,8 @@ class Node:
         self._open_data_folder()
         self._connect_peers()
         self._join_consensus()
-        self._plan_leader_work()
         self._open_audit()
+        self._plan_leader_work()
         self._guard_keys()
         self._prepare_snapshots()
         self._make_leader_loops()
@@ -211,6 +211,7 @@ class Node:
             replication=self._replication,
             revocations_per_s=self._config.leases.revocations_per_s,
             metrics=self._metrics,
+            event=self._auditing.event,
             runtime=self._runtime,
         )
 

@@ -21,7 +21,8 @@ from holdfast.storage.barrier import Barrier
 
 
 class Upkeep:
-    """Assembles the maintenance jobs. barrier: returns the unsealed barrier, or raises Sealed."""
+    """Assembles the maintenance jobs. barrier: returns the unsealed barrier, or raises Sealed. event: records an
+    audit event."""
 
     def __init__(
         self,
@@ -32,6 +33,7 @@ class Upkeep:
         replication: NodeReplication,
         revocations_per_s: float,
         metrics: Metrics,
+        event: Callable[..., None],
         runtime: Runtime,
     ) -> None:
         self._replication = replication
@@ -44,6 +46,7 @@ class Upkeep:
             runtime=runtime,
             secondary=replication.is_secondary,
             check_side_effects=replication.fence.check_side_effects,
+            event=event,
         )
         self._housekeeper = Housekeeper(
             consensus,

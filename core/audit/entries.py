@@ -65,6 +65,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     error: the error's reason code, or "".
     response: the hashed response data.
     network_rule: the staged network rule that would have denied the request.
+    effects: the effects that the request has besides that of its own path, as pairs of name and canonical path.
     about: a cache of the encoded request part, which both entries of a request share.
     """
 
@@ -87,6 +88,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     wrap_info: Any = None
     warnings: int = 0
     network_rule: str = ""
+    effects: tuple[tuple[str, str], ...] = ()
     about: list[bytes] = []
 
     def encode(self) -> bytes:
@@ -105,6 +107,8 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
                 result = b',"response":{"data":%b,"warnings":%d}' % (self.response, self.warnings)
             else:
                 result = b',"response":%b' % _ENCODER.encode(_response_fields(self))
+        if self.effects:
+            result += b',"effects":%b' % _ENCODER.encode([{"name": name, "path": path} for name, path in self.effects])
         if self.network_rule or self.error:
             refusal = {"network_rule": self.network_rule, "error": self.error}
             result += b"," + _ENCODER.encode({name: value for name, value in refusal.items() if value})[1:-1]

@@ -30,6 +30,9 @@ _CACHED_BYTES_MAX = 2048
 _UNAUTHENTICATED_CLEAR_CHARS_MAX = 2048
 """The longest value, as JSON, that `audit_non_hmac_request_keys` leaves unhashed in a request without a valid token."""
 
+EFFECTS_MAX = 4096
+"""The maximum number of effects in one entry. The largest bulk import has 3,000."""
+
 
 class AuditContext(NamedTuple):
     """The audit state that equal requests share, cached with their decision. The fields are those of AuditTrail."""
@@ -43,6 +46,7 @@ class AuditContext(NamedTuple):
     namespace_path: NamespacePath | None
     clear_keys: tuple[Sequence[str], Sequence[str]]
     audit_caller: AuditCaller | None
+    effects: tuple[tuple[str, str], ...] = ()
 
     def __repr__(self) -> str:
         return "<AuditContext>"
@@ -84,6 +88,40 @@ class AuditTrail:
         """The request and response fields that the mount is tuned to record in plaintext."""
         self.network_rule = ""
         """The staged network rule that would have denied the request."""
+        self.effects: tuple[tuple[str, str], ...] = ()
+        """The name and canonical path of each effect besides that of the request's own path."""
+        self.approved: AuditTrail | None = None
+        """The trail of the approved request that this request runs. It has the same outcome."""
+        self._subrequests: dict[tuple[str, bool], Sequence[bytes]] | None = None
+
+    def note_effect(self, name: str, path: str) -> None:
+        """Add an effect to the entries that are not recorded yet."""
+        if self._hasher is not None and len(self.effects) < EFFECTS_MAX and (name, path) not in self.effects:
+            self.effects += ((name, path),)
+
+    async def note_subrequest(
+        self, request: Request, namespace_path: NamespacePath, outcome: Response | HoldfastError
+    ) -> None:
+        """Add the two entries of a subrequest, to be recorded with this request's outcome.
+
+        A handler may run several times, so only the first success and the first failure on each path are recorded.
+        """
+        key = namespace_path.path, isinstance(outcome, Response)
+        if self._hasher is None or key in (self._subrequests or ()):
+            return
+        trail = self.another(request)
+        trail.resume(self.audit_context()._replace(namespace_path=namespace_path, clear_keys=((), ()), effects=()))
+        if isinstance(outcome, Response):
+            lines = trail.lines_of_outcome(response=await trail.prehash(outcome))
+        else:
+            lines = trail.lines_of_outcome(error=outcome)
+        self._subrequests = self._subrequests or {}
+        self._subrequests[key] = lines
+
+    def take_subrequest_lines(self) -> Sequence[bytes]:
+        """Return the lines that `note_subrequest` collected, once."""
+        collected, self._subrequests = self._subrequests or {}, None
+        return [line for lines in collected.values() for line in lines]
 
     def another(self, request: Request) -> AuditTrail:
         """Return a new trail for a related request."""
@@ -93,6 +131,7 @@ class AuditTrail:
         """Load the enabled devices and the audit key, while the node is unsealed."""
         self._noted_as_is = False
         self._audit_caller = None
+        self.effects = ()  # those of an earlier evaluation must not be cached with this one's decision
         self._broker = await self._source.current(txn)
         if self._broker.active and self._hasher is None:
             self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
@@ -115,6 +154,7 @@ class AuditTrail:
             self.namespace_path,
             self.clear_keys,
             None if self._hasher is None else self._caller(self._hasher),
+            self.effects,
         )
 
     def resume(self, audit_context: AuditContext) -> None:
@@ -130,6 +170,7 @@ class AuditTrail:
             self.namespace_path,
             self.clear_keys,
             self._audit_caller,
+            self.effects,
         ) = audit_context
 
     async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], AuditCaller]]:
@@ -209,7 +250,10 @@ class AuditTrail:
         entry = self._entry("response", self._hasher, error, response)
         lines = (entry.encode(),) if self._noted is None else (self._noted.encode(), entry.encode())
         self._noted, self._decided = None, True
-        return lines
+        if self._subrequests is None and self.approved is None:
+            return lines
+        approved = () if self.approved is None else self.approved.lines_of_outcome(response=response, error=error)
+        return (*lines[:-1], *self.take_subrequest_lines(), *approved, lines[-1])
 
     async def recorded(self, begun: asyncio.Future[bool]) -> None:
         """Wait until a device has stored the entries. Raises AuditFailed."""
@@ -231,6 +275,8 @@ class AuditTrail:
                 type=kind,
                 time=rfc3339(self._now()),
                 error="" if error is None else error.reason,
+                effects=self.effects,
+                network_rule=self.network_rule,
                 **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
             )
         request = self._request
@@ -255,6 +301,7 @@ class AuditTrail:
             data=self._hashed_data[0],
             error="" if error is None else error.reason,
             network_rule=self.network_rule,
+            effects=self.effects,
             **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
         )
 

@@ -54,6 +54,7 @@ class PeriodicWork:
     barrier: returns the open barrier; raises Sealed.
     secondary: returns whether this cluster is a replication secondary, which runs tasks only for local mounts.
     check_side_effects: raises Unavailable while this cluster must not change external systems.
+    event: records an audit event, given its name and its data as keyword arguments.
     """
 
     def __init__(
@@ -66,7 +67,9 @@ class PeriodicWork:
         runtime: Runtime,
         secondary: Callable[[], bool] = lambda: False,
         check_side_effects: Callable[[], None] = lambda: None,
+        event: Callable[..., None] | None = None,
     ) -> None:
+        self._event = event
         self._consensus = consensus
         known = ((Kind.SECRET, engines), (Kind.AUTH, methods))
         self._working: dict[tuple[Kind, str], Any] = {
@@ -143,20 +146,27 @@ class PeriodicWork:
     async def _run_step(self, engine: Any, scope: Scope, mount: Mount) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
-        if mount not in (await _table(txn, scope)).mounts.values():  # also makes the table a precondition
+        mounts = (await _table(txn, scope)).mounts  # also makes the table a precondition
+        mount_path = next((path for path, current in mounts.items() if current == mount), None)
+        if mount_path is None:
             return False
+        effects: list[tuple[str, str]] = []
         context = PeriodicContext(
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
             options=mount.options,
             compute=Memo(self._workers),
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
+            audit=lambda effect, captures: effects.append((effect.name, mount_path + effect.path(captures))),
         )
         async with asyncio.timeout(PERIODIC_CALL_S):
             more = bool(await engine.periodic(context, txn.view(mount.records(scope))))
         if not txn.writes:
             return more
         outcome = await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S)
+        if isinstance(outcome, Applied) and self._event is not None:
+            for name, path in effects:
+                self._event("periodic_effect", effect=name, namespace=scope.path, path=path)
         return more or not isinstance(outcome, Applied)
 
 

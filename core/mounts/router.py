@@ -237,6 +237,11 @@ class Router:
             self._compiled[id(chosen)] = _compile(chosen)
         return self._compiled[id(chosen)]
 
+    def patterns(self, mount: Mount) -> Sequence[Pattern]:
+        """Return the path patterns of a mount; none if this node lacks its engine."""
+        engine = self._engines.get((mount.kind, mount.type))
+        return () if engine is None else [pattern for pattern, _ in self._patterns(engine, mount.options)]
+
     def same_for_siblings(self, route: Route) -> bool:
         """Return whether all sibling paths match the same declaration, with the last segment ending the last capture.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -11,6 +11,7 @@ import msgspec
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.network.guard import BREAK_GLASS, MOUNT, NETWORK_NAME, RULES_NAME, NetworkGuard, rules_path
+from holdfast.core.network.matching import NO_ROUTE, FindProblem
 from holdfast.core.network.rules import (
     NETWORKS_MAX,
     RULES_MAX,
@@ -21,6 +22,7 @@ from holdfast.core.network.rules import (
     address_of,
 )
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.forms import Networks, PathPattern
 from holdfast.core.plugin.times import rfc3339
@@ -69,18 +71,20 @@ _OPEN: Mapping[str, Field] = {
 _NAME = {"name": "Name of the network rule."}
 
 
-def network_mounts(guard: NetworkGuard, node_id: str) -> Sequence[SystemMount]:
+def network_mounts(guard: NetworkGuard, node_id: str, find_problem: FindProblem) -> Sequence[SystemMount]:
     """Return the system mounts to add to the router, for every namespace."""
-    return [SystemMount(MOUNT, NetworkEngine(guard, node_id), lambda scope: scope.shared(NETWORK_NAME))]
+    return [SystemMount(MOUNT, NetworkEngine(guard, node_id, find_problem), lambda scope: scope.shared(NETWORK_NAME))]
 
 
 class NetworkEngine:
-    """Serves `sys/network-rules`. node_id: identifies this node in its report."""
+    """Serves `sys/network-rules`. node_id: identifies this node in its report. find_problem: see
+    `matching.find_problem`."""
 
     type = "network-rules"
     help = "Network rules, which restrict paths to allowed CIDR blocks."
 
-    def __init__(self, guard: NetworkGuard, node_id: str) -> None:
+    def __init__(self, guard: NetworkGuard, node_id: str, find_problem: FindProblem) -> None:
+        self._find_problem = find_problem
         self._guard = guard
         self._node_id = node_id
 
@@ -113,7 +117,7 @@ class NetworkEngine:
                 "rule/{name}",
                 {
                     Operation.READ: OperationSpec(_read, "Read a network rule."),
-                    Operation.UPDATE: OperationSpec(_write, "Create or update a network rule.", _RULE),
+                    Operation.UPDATE: OperationSpec(self._check_and_write, "Create or update a network rule.", _RULE),
                     Operation.DELETE: OperationSpec(_delete, "Delete a network rule.", {"force": _FORCE}),
                 },
                 "A network rule.",
@@ -128,6 +132,21 @@ class NetworkEngine:
                 sudo=True,
             ),
         )
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
+        """Report the rules whose path matches no request."""
+        for name, rule in (await _load_rules(view)).rules.items():
+            if problem := await self._find_problem(ctx.scope, rule.path):
+                remedy = "delete the rule, and write it again with the path that it is meant to protect"
+                yield Finding(f"rule/{name}", problem, remedy, invalid=problem == NO_ROUTE)
+
+    async def _check_and_write(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Write a rule unless its path can never match. A path may precede its mount, which only causes a warning."""
+        problem = await self._find_problem(ctx.scope, ctx.data["path"])
+        if problem == NO_ROUTE:
+            raise InvalidArgument(f"{problem}: see `holdfast path-help` for the mount's paths", field="path")
+        await _write(ctx, view)
+        return Response(warnings=(f"{problem} until one is created there",) if problem else ())
 
     async def _report(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         return Response(data={"node_id": self._node_id, "rules": self._guard.report.report(ctx.scope.id)})

@@ -6,14 +6,17 @@ break-glass access, rules deny nothing and are reported like staged rules.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 import structlog
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.core.namespaces import Namespaces
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.report import Report
 from holdfast.core.network.rules import BreakGlass, Compiled, NetworkRules, address_of
 from holdfast.core.pipeline.call import Call
@@ -24,6 +27,11 @@ NETWORK_NAME, RULES_NAME = "network", "rules"
 
 MOUNT = "sys/network-rules/"
 BREAK_GLASS = "break-glass"
+
+NETWORK_DENIAL = (
+    "the network rules do not allow this address to use this path. Send the request from an allowed address, or see"
+    " 'Clients are cut off' in the operations manual"
+)
 
 RefusalListener = Callable[[str, str, str], None]
 """Called with the rule's name, its namespace ID, and "enforced", "staged" or "open" (break-glass)."""
@@ -38,6 +46,15 @@ def rules_path(scope: Scope) -> str:
 
 def _compiled(record: bytes | None) -> Compiled | None:
     return None if record is None else Compiled(NetworkRules.decode(record))
+
+
+def _ignores_case(call: Call) -> bool:
+    """Return whether another spelling of the request's path may name the same object.
+
+    That is assumed for every auth method, because an identity provider decides which usernames are the same.
+    """
+    is_caseless = isinstance(call.found, MatchedPath) and call.found.spec.caseless
+    return is_caseless or call.namespace_path.path.startswith(AUTH_PREFIX)
 
 
 class NetworkGuard:
@@ -64,44 +81,57 @@ class NetworkGuard:
 
     async def check(self, call: Call, txn: Transaction, namespaces: Namespaces) -> None:
         """Raise PermissionDenied if an enforced rule denies the request's address."""
-        place, now = call.namespace_path, self._runtime.now()
-        refused: tuple[str, Scope] | None = None
-        staged: tuple[str, Scope, tuple[str, ...]] | None = None
-        for scope in namespaces.from_root(place.scope):
+        for scope in namespaces.from_root(call.namespace_path.scope):
             rules = await txn.parsed(rules_path(scope), _compiled)
             if scope.is_root:
-                self._track_break_glass(None if rules is None else rules.break_glass, now)
+                self._track_break_glass(None if rules is None else rules.break_glass, self._runtime.now())
             call.guarded |= rules is not None
-            if not rules:
+        if call.guarded and not await self.allows(call, txn, call.namespace_path.path, report=True):
+            raise PermissionDenied(f"permission denied: {NETWORK_DENIAL}")
+
+    async def allows(
+        self, call: Call, txn: Transaction, path: str | None, aliases: Sequence[str] = (), *, report: bool = False
+    ) -> bool:
+        """Return whether the request's address may use a path in the request's namespace.
+
+        aliases: further paths. A rule that also matches the request's own path is ignored for them, because the rule
+            that decided the request overrides it.
+        report: count a denial, also by a staged rule, in the report, the metrics and the audit entry.
+        """
+        target, now = call.namespace_path, self._runtime.now()
+        address = address_of(call.request.remote_address)
+        queries = [*([] if path is None else [(path, False)]), *((alias, True) for alias in aliases)]
+        staged: tuple[str, Scope, tuple[str, ...]] | None = None
+        for scope in (await stored_namespaces(txn)).from_root(target.scope):
+            exact = await txn.parsed(rules_path(scope), _compiled)
+            if not exact:
                 continue
-            address = address_of(call.request.remote_address)
-            path = (place.scope.path + place.path)[len(scope.path) :]
-            if (name := rules.refusing(path, address)) is not None:
-                refused = name, scope
-                break
-            if staged is None and (matched := rules.find_denying_rule(path, address)) is not None:
-                staged = matched[0], scope, matched[1]
-        if refused is not None:
-            self._refuse(call, *refused, now)
-        elif staged is not None:
-            name, scope, cidrs = staged
-            self._note(call, name, scope, cidrs, "staged", now)
+            base = target.scope.path[len(scope.path) :]
+            for rules, spell in (
+                ((exact, str), (exact.lowercase, str.lower)) if _ignores_case(call) else ((exact, str),)
+            ):
+                for query, is_alias in queries:
+                    full, own = spell(base + query), spell(base + target.path) if is_alias else None
+                    if (name := rules.refusing(full, address, unless_covers=own)) is not None:
+                        return self._is_exempt(call, name, scope, now, report=report)
+                    if staged is None and (matched := rules.find_denying_rule(full, address, unless_covers=own)):
+                        staged = matched[0], scope, matched[1]
+        if staged is not None and report:
+            self._note(call, *staged, "staged", now)
+        return True
 
     def forget(self) -> None:
         """Clear the report."""
         self.report.forget()
 
-    def _refuse(self, call: Call, name: str, scope: Scope, now: datetime) -> None:
-        if self._open is not None:
-            self._note(call, name, scope, "open", "open", now)
-            return
-        if call.namespace_path.scope.is_root and call.namespace_path.path == MOUNT + BREAK_GLASS:
-            return  # its handler requires a newly generated root token
-        self._note(call, name, scope, "enforced", "enforced", now)
-        raise PermissionDenied(
-            "permission denied: the network rules do not allow this address to use this path. Send the"
-            " request from an allowed address, or see 'Clients are cut off' in the operations manual"
-        )
+    def _is_exempt(self, call: Call, name: str, scope: Scope, now: datetime, *, report: bool) -> bool:
+        """Return whether break-glass access overrides a rule that denies the request."""
+        if self._open is None and call.namespace_path.scope.is_root and call.namespace_path.path == MOUNT + BREAK_GLASS:
+            return True  # its handler requires a newly generated root token
+        if report:
+            mode = "enforced" if self._open is None else "open"
+            self._note(call, name, scope, mode, mode, now)
+        return self._open is not None
 
     def _note(self, call: Call, name: str, scope: Scope, what: object, mode: str, now: datetime) -> None:
         if call.noted:

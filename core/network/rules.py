@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 import msgspec
@@ -72,11 +73,17 @@ class List(NamedTuple):
         """Return whether the list contains an address. An unknown address is denied."""
         return address is not None and any(address in network for network in self.networks)
 
+    def covers(self, path: str) -> bool:
+        """Return whether the rule's path matches a path, even if a more specific rule decides it."""
+        prefix = self.path[:-1] if self.path.endswith("*") else f"{self.path.removesuffix('/')}/".lstrip("/")
+        return f"{path.removesuffix('/')}/".startswith(prefix)
+
 
 class Compiled:
     """The compiled network rules of a namespace."""
 
     def __init__(self, stored: NetworkRules) -> None:
+        self._stored = stored
         enforced = [(name, rule, rule.allowed) for name, rule in stored.rules.items()]
         self._enforced: Rules[List] = Rules(
             (name, List(rule.path, parsed(cidrs))) for name, rule, cidrs in enforced if cidrs is not None
@@ -91,17 +98,36 @@ class Compiled:
     def __bool__(self) -> bool:
         return bool(self._proposed)
 
-    def refusing(self, path: str, address: Address | None) -> str | None:
-        """Return the name of the enforced rule that denies an address access to a path, or None."""
-        matched = self._enforced.deciding(path)
-        return None if matched is None or matched[1].allows(address) else matched[0]
+    @cached_property
+    def lowercase(self) -> Compiled:
+        """The same rules with lowercase paths, for routes that ignore the case of names."""
+        rules = sorted(self._stored.rules.items(), key=lambda item: item[1].path.islower())  # the last duplicate wins
+        lowered = {name: msgspec.structs.replace(rule, path=rule.path.lower()) for name, rule in rules}
+        return Compiled(NetworkRules(rules=lowered))
 
-    def find_denying_rule(self, path: str, address: Address | None) -> tuple[str, tuple[str, ...]] | None:
+    def refusing(self, path: str, address: Address | None, *, unless_covers: str | None = None) -> str | None:
+        """Return the name of the enforced rule that denies an address access to a path, or None.
+
+        unless_covers: ignore a rule that matches this path too.
+        """
+        matched = _denying(self._enforced, path, address, unless_covers)
+        return None if matched is None else matched[0]
+
+    def find_denying_rule(
+        self, path: str, address: Address | None, *, unless_covers: str | None = None
+    ) -> tuple[str, tuple[str, ...]] | None:
         """Return the name and staged list of the rule that would deny the access if all staged lists were enforced."""
-        matched = self._proposed.deciding(path) if self._staging else None
-        if matched is None or matched[1].staged is None or matched[1].allows(address):
-            return None
-        return matched[0], matched[1].staged
+        matched = _denying(self._proposed, path, address, unless_covers) if self._staging else None
+        return None if matched is None or matched[1].staged is None else (matched[0], matched[1].staged)
+
+
+def _denying(
+    rules: Rules[List], path: str, address: Address | None, unless_covers: str | None
+) -> tuple[str, List] | None:
+    matched = rules.deciding(path)
+    if matched is None or matched[1].allows(address):
+        return None
+    return None if unless_covers is not None and matched[1].covers(unless_covers) else matched
 
 
 def parsed(cidrs: Sequence[str]) -> tuple[Network, ...]:

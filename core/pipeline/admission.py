@@ -19,18 +19,20 @@ from holdfast.core.mounts.router import MatchedPath, Route, Router, parse_parame
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, Namespaces, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.network.guard import NetworkGuard
+from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.call import Admitted, Call
-from holdfast.core.pipeline.contexts import Contexts, access_request, view_of
+from holdfast.core.pipeline.contexts import Contexts, view_of
+from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.contract import Action
+from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.approvals import PendingRequest, requester_token
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
 from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache
-from holdfast.core.request import Operation
+from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
@@ -44,9 +46,6 @@ from holdfast.proto.errors import (
     Unimplemented,
 )
 from holdfast.storage.transaction import Transaction
-
-_RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
-"""Denials that MFA codes or an approval can resolve."""
 
 _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
@@ -113,10 +112,18 @@ class Admission:
         await call.trail.prepare(txn)
         namespaces = await stored_namespaces(txn)
         call.namespace_path = call.trail.namespace_path = namespaces.locate(call.request.namespace, call.request.path)
+        call.found = found = await self._find(txn, call)
         if not call.unauthenticated:
             await self._network.check(call, txn, namespaces)
-        call.found = await self._find(txn, call)
+            if call.guarded and isinstance(found, MatchedPath):
+                await self._check_network(call, txn, None, found)
         return namespaces
+
+    async def _check_network(self, call: Call, txn: Transaction, path: str | None, found: MatchedPath) -> None:
+        """Raise PermissionDenied if a network rule denies a path, or one of the objects that `found` names."""
+        objects = self.contexts.effects.object_paths(found, found.fields.values())
+        if not await self._network.allows(call, txn, path, objects, report=True):
+            raise PermissionDenied(f"permission denied: {NETWORK_DENIAL}")
 
     async def recognize(self, call: Call, txn: Transaction) -> AuthenticatedToken:
         """Return the request's token, or the requester's token for a request that awaited approval. Policies are not
@@ -155,7 +162,7 @@ class Admission:
     async def _check_policies(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Like `permit`, but return a denial that MFA or approval can resolve instead of raising (see `guarded`)."""
         decision = await self._policy.decide(txn, token, access)
-        if not decision.allowed and decision.reason not in _RESOLVABLE:
+        if not decision.allowed and decision.reason not in RESOLVABLE:
             raise PermissionDenied(
                 "permission denied: the token's policies do not allow this request. Request a policy that"
                 " does; sys/why-denied shows which rule applied"
@@ -188,10 +195,11 @@ class Admission:
         *,
         sudo: bool = False,
         action: Action | None = None,
+        fields: Mapping[str, Field] | None = None,
     ) -> list[Decision]:
         """Return the policy decisions for a request, which may still require MFA or approval.
 
-        action: the requested action, if any. Raises PermissionDenied.
+        action: the requested action, if any. fields: the declared parameters. Raises PermissionDenied.
         """
         namespace_path = call.namespace_path
         if action is not None and action.alias_of:
@@ -205,7 +213,7 @@ class Admission:
             namespace_path = msgspec.structs.replace(namespace_path, path=path)
         return [
             await self._check_policies(
-                txn, token, self._access_request(call, namespace_path, token, operation, sudo=sudo)
+                txn, token, self._access_request(call, namespace_path, token, operation, sudo=sudo, fields=fields)
             )
         ]
 
@@ -234,14 +242,21 @@ class Admission:
             return admitted
         if route.path_spec.every_token:
             return Admitted(token, route, context)
-        sudo = route.path_spec.sudo
-        decisions = await self.decisions(call, txn, token, operation, sudo=sudo, action=route.spec.action)
+        sudo, fields = route.path_spec.sudo, route.spec.fields
+        decisions = await self.decisions(
+            call, txn, token, operation, sudo=sudo, action=route.spec.action, fields=fields
+        )
         decision = decisions[0]
         if route.path_spec.caseless:
             lower = msgspec.structs.replace(namespace_path, path=route.mount_path + route.path.lower())
             decisions.append(
-                await self._check_policies(txn, token, self._access_request(call, lower, token, operation, sudo=sudo))
+                await self._check_policies(
+                    txn, token, self._access_request(call, lower, token, operation, sudo=sudo, fields=fields)
+                )
             )
+        routed = RoutedRequest(request, namespace_path.scope, route, token, txn, call)
+        of_effects = await self.contexts.effects.check_declared(routed, operation, decision)
+        decisions += of_effects or ()
         if decision.deciding is not None and Capability.SUDO in decision.deciding.capabilities:
             context = msgspec.structs.replace(context, caller=dataclasses.replace(context.caller, sudo=True))
         admitted = Admitted(token, route, context)
@@ -256,9 +271,14 @@ class Admission:
             )
         if call.request.leave:
             return admitted
-        if not (decision.deciding is None or decision.deciding.conditional or route.path_spec.caseless):
+        if of_effects is not None and not operation.writes:
+            return admitted  # the audit entries of cached reads have no effects
+        if not (route.path_spec.caseless or any(one.deciding is None or one.deciding.conditional for one in decisions)):
             same_for_siblings = (  # a list path is itself a folder
-                operation is not Operation.LIST and decision.same_for_siblings and self.router.same_for_siblings(route)
+                of_effects is None
+                and operation is not Operation.LIST
+                and decision.same_for_siblings
+                and self.router.same_for_siblings(route)
             )
             self.decision_cache.put(call, txn, admitted, operation, same_for_siblings=same_for_siblings)
         return admitted
@@ -271,11 +291,19 @@ class Admission:
         operation: Operation,
         *,
         sudo: bool = False,
+        fields: Mapping[str, Field] | None = None,
     ) -> AccessRequest:
         """Build the policy query for a request."""
         now = self._runtime.now()
         return access_request(
-            call.request, namespace_path, token, operation, sudo=sudo, now=now, settled=call.settled is not None
+            call.request,
+            namespace_path,
+            token,
+            operation,
+            sudo=sudo,
+            now=now,
+            settled=call.settled is not None,
+            fields=fields,
         )
 
     async def resume(self, call: Call, txn: Transaction, waiting: PendingRequest) -> Admitted:
@@ -289,6 +317,7 @@ class Admission:
             raise FailedPrecondition(f"this request targets node {waiting.node}: unwrap it on that node, with -address")
         own = Call(request, call.deadline, call.trail.another(request))
         own.settled = waiting
+        call.trail.approved = own.trail
         admitted = await self.route(own, txn, await self.identify(own, txn))
         await own.trail.decision()
         call.namespace_path, call.mount_type, call.ignored = own.namespace_path, own.mount_type, own.ignored
@@ -324,7 +353,7 @@ class Admission:
         compute = self.contexts.compute(call, route)
         subrequest = partial(self.subrequest, call, txn, token)
         context = self.contexts.from_cached(
-            cached, request, txn, data=data, now=call.now, elsewhere=subrequest, compute=compute
+            cached, request, txn, data=data, now=call.now, elsewhere=subrequest, compute=compute, call=call
         )
         return Admitted(token, route, context)
 
@@ -407,15 +436,34 @@ class Admission:
             call.request, operation=operation, path=path, data=dict(data), needs="", wrap_ttl_s=0, as_stored=False
         )
         namespace_path = msgspec.structs.replace(call.namespace_path, path=path)
-        await self.permit(
-            txn, token, access_request(request, namespace_path, token, operation, now=self._runtime.now())
-        )
-        found = self.router.find(await mount_table(txn, namespace_path.scope), path, operation, namespace_path.scope)
+        try:
+            response = await self._run_subrequest(call, txn, token, request, namespace_path)
+        except HoldfastError as error:
+            await call.trail.note_subrequest(request, namespace_path, error)
+            raise
+        await call.trail.note_subrequest(request, namespace_path, response)
+        return response.data or {}
+
+    async def _run_subrequest(
+        self, call: Call, txn: Transaction, token: AuthenticatedToken, request: Request, target: NamespacePath
+    ) -> Response:
+        operation = request.operation
+        decision = await self.permit(txn, token, access_request(request, target, token, operation))
+        found = self.router.find(await mount_table(txn, target.scope), target.path, operation, target.scope)
+        if call.guarded:
+            await self._check_network(call, txn, target.path, found)
         route = self.router.resolve(found, request)
         special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless
         if special or (operation.writes and not route.spec.reads):
             raise FailedPrecondition(
                 "an engine can call another mount only for read-only operations that need no more than a policy grant"
+            )
+        routed = RoutedRequest(request, target.scope, route, token, txn, call)
+        if not all(
+            one.allowed for one in await self.contexts.effects.check_declared(routed, operation, decision) or ()
+        ):
+            raise PermissionDenied(
+                "permission denied: a subrequest cannot supply the MFA or approval that a rule requires"
             )
         context = msgspec.structs.replace(self.context_of(call, txn, route, token, ()), operation=operation)
         written_bytes = txn.written_bytes
@@ -424,4 +472,4 @@ class Admission:
             raise FailedPrecondition(
                 "the object that this request needs from another mount does not exist yet: create it first"
             )
-        return response.data or {}
+        return response

@@ -12,17 +12,14 @@ import msgspec
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import Route
-from holdfast.core.mounts.scope import Scope
-from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.contract import AskElsewhere, Compute
 from holdfast.core.plugin.times import LONGEST_TTL_S
-from holdfast.core.policy import Policy
-from holdfast.core.policy.acl import AccessRequest
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.reads.decision_cache import CachedDecision
-from holdfast.core.request import Operation, Request
+from holdfast.core.request import Request
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.storage.transaction import Transaction
 
@@ -32,7 +29,7 @@ class Contexts:
 
     def __init__(
         self,
-        policy: Policy,
+        effects: EffectGuard,
         *,
         workers: WorkerPool,
         outside: WorkerPool,
@@ -40,7 +37,7 @@ class Contexts:
         runtime: Runtime,
         longest_ttl_s: int = LONGEST_TTL_S,
     ) -> None:
-        self._policy = policy
+        self.effects = effects
         self._workers = workers
         self._outside = outside
         self._unauthenticated = unauthenticated
@@ -58,6 +55,7 @@ class Contexts:
         elsewhere: AskElsewhere,
     ) -> HandlerContext:
         """Build the context for the handler of a route."""
+        routed = RoutedRequest(call.request, call.namespace_path.scope, route, token, txn, call)
         return HandlerContext(
             operation=call.request.operation,
             path=route.path,
@@ -76,7 +74,9 @@ class Contexts:
             certificates=call.request.certificates,
             compute=self.compute(call, route),
             auth_mounts=auth_mounts,
-            allows=partial(self._allows, call.request, call.namespace_path.scope, txn, route, token),
+            allows=partial(self.effects.allows, routed),
+            effects=route.spec.effects,
+            check_effect=partial(self.effects.denial, routed),
             elsewhere=elsewhere,
             make_password=partial(generate_password, txn, call.namespace_path.scope, self._runtime.random_bytes),
             longest_ttl_s=self._longest_ttl_s,
@@ -94,10 +94,12 @@ class Contexts:
         now: datetime,
         elsewhere: AskElsewhere,
         compute: Compute | None = None,
+        call: Call | None = None,
     ) -> HandlerContext:
         """Build a handler context from a cached decision."""
         token, route, context = cached.admitted.known, cached.admitted.route, cached.admitted.context
         scope = cached.namespace_path.scope
+        routed = RoutedRequest(request, scope, route, token, txn, call)
         return msgspec.structs.replace(
             context,
             data=data,
@@ -108,7 +110,8 @@ class Contexts:
             vault_api=request.lenient,
             certificates=request.certificates,
             compute=compute or Memo(self._workers),
-            allows=partial(self._allows, request, scope, txn, route, token),
+            allows=partial(self.effects.allows, routed),
+            check_effect=partial(self.effects.denial, routed),
             elsewhere=elsewhere,
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
         )
@@ -118,40 +121,6 @@ class Contexts:
         if route.spec.asks_outside:
             return call.compute(self._outside)
         return call.compute(self._unauthenticated if call.open else self._workers)
-
-    async def _allows(
-        self,
-        request: Request,
-        scope: Scope,
-        txn: Transaction,
-        route: Route,
-        token: AuthenticatedToken,
-        operation: Operation,
-        path: str,
-    ) -> bool:
-        """Return whether the caller may perform another operation in the same mount (`HandlerContext.allows`)."""
-        other = msgspec.structs.replace(request, operation=operation, data={}, wrap_ttl_s=0)
-        namespace_path = NamespacePath(scope, route.mount_path + path)
-        access = access_request(other, namespace_path, token, operation, now=self._runtime.now())
-        return (await self._policy.decide(txn, token, access)).allowed
-
-
-def access_request(
-    request: Request,
-    namespace_path: NamespacePath,
-    token: AuthenticatedToken,
-    operation: Operation,
-    *,
-    sudo: bool = False,
-    now: datetime | None = None,
-    settled: bool = False,
-) -> AccessRequest:
-    """Build a policy query. The path is relative to the token's namespace; as in Vault, a list path ends in "/"."""
-    path = namespace_path.scope.path.removeprefix(token.scope.path) + namespace_path.path
-    if operation is Operation.LIST:
-        path = path.removesuffix("/") + "/"
-    wrap_s = request.wrap_ttl_s or None
-    return AccessRequest(path, operation, request.data, sudo, wrap_s, request.remote_address, now, settled)
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:

@@ -10,9 +10,10 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.plugin.effects import Check, CheckEffect, Effect, EffectRequest, RouteEffect
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.request import Operation, Response
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 
 T = TypeVar("T")
@@ -158,8 +159,10 @@ class HandlerContext(msgspec.Struct, frozen=True):
     auth_mounts: the UUIDs of the auth methods in the request's and the caller's namespaces. For the core's own engines.
     make_password: generates a password from one of the namespace's password policies.
     elsewhere: runs a read-only subrequest on another mount.
-    allows: returns whether the caller's policies allow an operation on another path of this mount, for handlers that
-        filter their results.
+    allows: returns whether the caller's policies and the network rules allow an operation on another path of this
+        mount, for handlers that filter their results.
+    effects: the effects that the operation declares.
+    check_effect: implements `authorize` and `permits`; None outside a node, where only `allows` is consulted.
     longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
     mount_ttl_s, mount_max_ttl_s: the mount's default and maximum TTL in seconds; 0 if unset.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
@@ -189,6 +192,56 @@ class HandlerContext(msgspec.Struct, frozen=True):
     mount_max_ttl_s: int = 0
     sorted_lists: bool = False
     vault_api: bool = False
+    effects: Sequence[RouteEffect] = ()
+    check_effect: CheckEffect | None = None
+
+    async def authorize(
+        self,
+        effect: Effect,
+        captures: Mapping[str, str] | None = None,
+        *,
+        operation: Operation | None = None,
+        parameters: Mapping[str, Any] | None = None,
+        implied: Mapping[str, Any] | None = None,
+        advice: str = "",
+    ) -> None:
+        """Raise PermissionDenied unless the caller may have an effect that the operation declares.
+
+        captures: name the object; by default, those of the request.
+        operation: CREATE if the object does not exist yet; by default, the operation of the canonical route.
+        parameters, implied: see `EffectRequest`.
+        advice: the beginning of the error message.
+        """
+        request = EffectRequest(
+            effect,
+            operation or effect.operation,
+            self._check_of(effect),
+            self.fields if captures is None else captures,
+            parameters or {},
+            implied or {},
+        )
+        if denial := await self._denial(request, audit=True):
+            raise PermissionDenied(
+                f"permission denied: {advice}; {denial}" if advice else f"permission denied: {denial}"
+            )
+
+    async def permits(self, effect: Effect, captures: Mapping[str, str]) -> bool:
+        """Return whether `authorize` would succeed, without auditing the effect. For filtering results."""
+        return not await self._denial(
+            EffectRequest(effect, effect.operation, self._check_of(effect), captures), audit=False
+        )
+
+    def _check_of(self, effect: Effect) -> Check:
+        for declared in self.effects:
+            if declared.effect is effect:
+                return declared.via.check
+        raise AssertionError(f"a handler has the effect {effect.name}, which its operation does not declare")
+
+    async def _denial(self, request: EffectRequest, *, audit: bool) -> str:
+        if self.check_effect is not None:
+            return await self.check_effect(request, audit=audit)
+        is_allowed = request.check is not Check.GRANTED or await self.allows(request.operation, request.path)
+        return "" if is_allowed else f"the caller's policies do not grant the effect {request.effect.name}"
 
     def __repr__(self) -> str:
         return f"<HandlerContext {self.operation}>"

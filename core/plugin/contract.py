@@ -23,6 +23,7 @@ from holdfast.core.plugin.context import (
     nobody,
     nothing_allowed,
 )
+from holdfast.core.plugin.effects import RouteEffect
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.node_actions import Action, ActionContext, Guard, Run
 from holdfast.core.request import Login, Operation
@@ -78,6 +79,8 @@ class OperationSpec:
         password hashing or signing.
     frees: this write frees space or needs almost none, so it is allowed when the disks are nearly full.
     action: runs instead of the handler (`node_actions.py`). For the core's own engines only.
+    effects: what the operation does to its objects; set by `effects.with_effects`. An operation without effects is
+        authorized by its own path alone.
     """
 
     handler: Handler
@@ -93,6 +96,7 @@ class OperationSpec:
     frees: bool = False
     action: Action | None = None
     canonical_alias: Callable[[HandlerContext, StorageView], Awaitable[str]] | None = None
+    effects: tuple[RouteEffect, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -8,12 +8,17 @@ from datetime import datetime
 from typing import Protocol
 
 from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
+from holdfast.core.plugin.effects import Effect
 
 PERIOD_S_MIN = 10.0
 """The minimum period in seconds. A shorter one is raised to this."""
 
 PERIODIC_CALL_S = 10.0
 """The timeout of one step, in seconds."""
+
+
+def _no_audit(effect: Effect, captures: Mapping[str, str]) -> None:
+    """Implement `PeriodicContext.audit` for a context without an audit log."""
 
 
 @dataclass(frozen=True)
@@ -25,6 +30,7 @@ class PeriodicContext:
     options: the mount's options.
     compute: runs expensive work in a thread.
     make_password: generates a password from one of the namespace's password policies.
+    audit: reports an effect on the object with these captures. The audit log records it once the step has committed.
     """
 
     now: datetime
@@ -32,6 +38,7 @@ class PeriodicContext:
     options: Mapping[str, str] = field(default_factory=dict)
     compute: Compute = inline
     make_password: MakePassword = no_password
+    audit: Callable[[Effect, Mapping[str, str]], None] = _no_audit
 
 
 class Periodic(Protocol):

@@ -16,8 +16,9 @@ from typing import Any, Protocol
 
 import msgspec
 
+from holdfast.core.plugin.fields import Field
 from holdfast.core.policy.conditions import DETAILS, Conditions, UnmetCondition
-from holdfast.core.policy.parameters import refusal
+from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.patterns import Trie, overlaps, priority
 from holdfast.core.policy.rules import Allowed, Capability, Rule
 from holdfast.core.policy.templates import Subject
@@ -79,6 +80,8 @@ class AccessRequest(msgspec.Struct, frozen=True):
     wrap_s: the requested wrapping TTL, or None.
     address, now: the client address and the time, for conditional rules.
     settled: the request has passed MFA and obtained its approvals.
+    fields: the declarations of the parameters, by which other spellings of a value are recognized.
+    indirect: `data` was derived from a request on another route, so its spelling is not the client's.
     """
 
     path: str
@@ -89,6 +92,8 @@ class AccessRequest(msgspec.Struct, frozen=True):
     address: str = ""
     now: datetime | None = None
     settled: bool = False
+    fields: Mapping[str, Field] = {}
+    indirect: bool = False
 
     def __repr__(self) -> str:
         return f"<AccessRequest {self.operation}>"
@@ -292,7 +297,9 @@ def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capa
     ):  # an approved request was already wrapped
         return Reason.WRAPPING, None, detail
     if access.operation in _CONSTRAINED and (
-        detail := refusal(access.data, allowed=granted.allowed, denied=granted.denied, required=granted.required)
+        detail := parameter_denial(
+            access.data, granted.allowed, granted.denied, granted.required, access.fields, indirect=access.indirect
+        )
     ):
         return Reason.PARAMETER, None, detail
     missing = [

@@ -3,6 +3,9 @@
 Values compare as JSON, so 1 and "1" differ. A string in a rule may begin or end with the wildcard `*`; a lone `*` is
 literal. As in Vault 1.21, lists are compared item by item: every item must be allowed, and one denied item denies the
 list. An engine may read a comma-separated string as a list or as a string, so it must be allowed as both.
+
+A denied value is denied in every spelling that the parameter's declaration reads as the same value ("Admin" for the
+policy "admin", "true" for true, 3600 for "1h"), and under the parameter's deprecated names.
 """
 
 from __future__ import annotations
@@ -10,11 +13,24 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.core.plugin.fields import Field
 from holdfast.core.policy.rules import Allowed
+from holdfast.proto.errors import InvalidArgument
 
 
-def refusal(data: Mapping[str, Any], *, allowed: Allowed | None, denied: Allowed, required: frozenset[str]) -> str:
-    """Return why the parameters are denied, or "" if they are allowed. The text never quotes the request."""
+def parameter_denial(
+    data: Mapping[str, Any],
+    allowed: Allowed | None,
+    denied: Allowed,
+    required: frozenset[str],
+    fields: Mapping[str, Field],
+    *,
+    indirect: bool = False,
+) -> str:
+    """Return why the parameters are denied, or "" if they are allowed. The text never quotes the request.
+
+    fields: the parameters' declarations. indirect: allow other spellings of an allowed value too.
+    """
     parameters = [(name.lower(), value) for name, value in data.items()]  # check both "a" and "A"
     if missing := required - {name for name, _ in parameters}:
         return f"the rule requires parameters that are missing: {', '.join(sorted(missing))}"
@@ -22,7 +38,7 @@ def refusal(data: Mapping[str, Any], *, allowed: Allowed | None, denied: Allowed
         return ""
     if "*" in denied:
         return "the rule denies every parameter"
-    if any(name in denied and _any_listed(value, denied[name]) for name, value in parameters):
+    if denied and any(_is_denied(name, value, denied, fields) for name, value in parameters):
         return "the rule denies one of the parameters or its value"
     if not allowed:
         return ""
@@ -30,9 +46,51 @@ def refusal(data: Mapping[str, Any], *, allowed: Allowed | None, denied: Allowed
         if name not in allowed:
             if "*" not in allowed:
                 return f"the rule does not allow one of the parameters; it allows: {', '.join(sorted(allowed))}"
-        elif not _all_listed(value, allowed[name]):
+        elif not _is_allowed(value, allowed[name], fields.get(name) if indirect else None):
             return "the rule does not allow the value of one of the parameters"
     return ""
+
+
+def implied_denial(
+    implied: Mapping[str, Any], allowed: Allowed | None, denied: Allowed, fields: Mapping[str, Field]
+) -> str:
+    """Like `parameter_denial`, for parameters that a request only implies. They count where a rule names them."""
+    for name, value in implied.items():
+        is_allowed = not allowed or name not in allowed or _is_allowed(value, allowed[name], fields.get(name))
+        if not is_allowed or _is_denied(name, value, denied, fields):
+            return "the rule restricts a parameter that has the same meaning as one in this request"
+    return ""
+
+
+def _is_denied(name: str, value: object, denied: Allowed, fields: Mapping[str, Field]) -> bool:
+    field = fields.get(name)
+    names = (name,) if field is None else (name, *field.deprecated.split(" or "))
+    return any(
+        _any_listed(value, denied[listed])
+        or (field is not None and _any_listed(_parse(value, field), _parse_all(denied[listed], field)))
+        for listed in names
+        if listed in denied
+    )
+
+
+def _is_allowed(value: object, values: Sequence[Any], field: Field | None) -> bool:
+    return _all_listed(value, values) or (
+        field is not None and _all_listed(_parse(value, field), _parse_all(values, field))
+    )
+
+
+def _parse(value: object, field: Field) -> Any:
+    """Return the value that a handler would receive, or the value itself if it is invalid."""
+    try:
+        return value if value is None else field.read(value, "")
+    except InvalidArgument:
+        return value
+
+
+def _parse_all(values: Sequence[Any], field: Field) -> Sequence[Any]:
+    """Return a rule's values, each followed by its parsed form. A list parameter parses one value as a list of one."""
+    parsed = [_parse(value, field) for value in values]
+    return [*values, *(item[0] if isinstance(item, tuple) and len(item) == 1 else item for item in parsed)]
 
 
 def _any_listed(value: object, values: Sequence[Any]) -> bool:

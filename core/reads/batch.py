@@ -102,7 +102,7 @@ class ReadBatch:
             if cached is None or cached.defaults is None:
                 continue
             route = cached.admitted.route
-            subrequest = partial(self._subrequest, request, cached, txn)
+            subrequest = partial(self._subrequest, index, cached, txn)
             context = admission.contexts.from_cached(
                 cached, request, txn, data=cached.defaults, now=now, elsewhere=subrequest
             )
@@ -144,7 +144,7 @@ class ReadBatch:
 
     async def _subrequest(
         self,
-        request: Request,
+        index: int,
         cached: CachedDecision,
         txn: Transaction,
         operation: Operation,
@@ -152,9 +152,13 @@ class ReadBatch:
         data: Mapping[str, Any],
     ) -> Mapping[str, Any]:
         """Run a handler's subrequest. The call is created only when it is needed."""
-        call = self._accept(request)
+        call = self._accept(self.requests[index])
+        call.trail.resume(cached.audit_context)
         call.namespace_path = cached.namespace_path
-        return await self._admission.subrequest(call, txn, cached.admitted.known, operation, path, data)
+        try:
+            return await self._admission.subrequest(call, txn, cached.admitted.known, operation, path, data)
+        finally:
+            self.record(index, call.trail, call.trail.take_subrequest_lines())
 
     def record(self, index: int, trail: AuditTrail, lines: Sequence[bytes]) -> None:
         """Add the audit lines of an individually evaluated read to the batch."""

@@ -108,6 +108,7 @@ class DecisionCache:
             certificates=(),
             compute=inline,
             allows=nothing_allowed,
+            check_effect=None,
             make_password=no_password,
             elsewhere=nobody,
         )

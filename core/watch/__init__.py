@@ -1,7 +1,7 @@
 """Watches: streams that notify clients of changes to the secrets that they may read. See `core/DESIGN.md`."""
 
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
-from holdfast.core.watch.subject import Access, Subject
+from holdfast.core.watch.subject import Access, Subject, Visibility
 from holdfast.core.watch.watch import Watch
 from holdfast.core.watch.watches import WATCHED_MAX, Watches
 
@@ -14,6 +14,7 @@ __all__ = [
     "Message",
     "Resynchronize",
     "Subject",
+    "Visibility",
     "Watch",
     "Watches",
 ]

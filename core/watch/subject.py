@@ -2,15 +2,39 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
 from holdfast.core.pipeline.call import Admitted
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.request import Operation
 from holdfast.storage.transaction import Transaction
+
+
+class Change(Protocol):
+    """A subject's description of a change."""
+
+    @property
+    def path(self) -> str:
+        """The path of the changed object, relative to the mount."""
+        ...
+
+    @property
+    def has_policy(self) -> bool:
+        """Whether the object has a policy of its own, which the change may have replaced."""
+        ...
+
+
+class Visibility(enum.Enum):
+    """What a watch on a folder may learn about a change below it."""
+
+    NAMED = enum.auto()
+    UNNAMED = enum.auto()
+    """The client may have cached the object, but may not list its name."""
+    HIDDEN = enum.auto()
 
 
 class Subject(Protocol):
@@ -22,12 +46,20 @@ class Subject(Protocol):
 
     async def describe(
         self, view: StorageView, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime
-    ) -> Any:
+    ) -> Change:
         """Describe the change to an object whose record was written or deleted.
 
         changed_below: returns the keys directly below a view path that changed in the same batch; None if that is no
             longer known.
         """
+        ...
+
+    async def authorize(self, ctx: HandlerContext, view: StorageView) -> None:
+        """Raise PermissionDenied if the watched object's own policy denies the request that the watch stands for."""
+        ...
+
+    async def visibility(self, ctx: HandlerContext, name: str) -> Visibility:
+        """Decide what a watch on a folder may learn about an object. name: relative to the folder."""
         ...
 
 
@@ -39,6 +71,7 @@ class Access:
     decided_by: the revision of each record that the decision read, by physical key.
     ends: the effective expiration of the token.
     settled: the MFA proof that the request obtained, if any.
+    context: returns the watch request's context, for checks against the current state.
     """
 
     view_prefix: str = field(repr=False)
@@ -46,10 +79,11 @@ class Access:
     folder: bool
     decided_by: Mapping[bytes, int] = field(repr=False)
     ends: datetime
+    context: Callable[[], HandlerContext] = field(repr=False)
     settled: Any = None
 
 
-def access_of(admitted: Admitted, txn: Transaction, settled: Any) -> Access:
+def access_of(admitted: Admitted, txn: Transaction, settled: Any, context: Callable[[], HandlerContext]) -> Access:
     """Return the authorization of an admitted watch request. txn: the transaction that admitted it."""
     route = admitted.route
     return Access(
@@ -58,5 +92,6 @@ def access_of(admitted: Admitted, txn: Transaction, settled: Any) -> Access:
         folder=admitted.context.operation is Operation.LIST,
         decided_by=txn.revisions,
         ends=admitted.known.ends,
+        context=context,
         settled=settled,
     )

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from holdfast.core.request import Request
-from holdfast.core.watch.messages import Heartbeat, Message, Resynchronize
+from holdfast.core.watch.messages import Changed, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access
 from holdfast.proto.errors import HoldfastError
 
@@ -21,10 +21,18 @@ class Watch:
     requests: the original requests, for re-authorization.
     began_s: the time of the request, on the node's monotonic clock.
     heartbeat_s: the heartbeat interval that the client requested.
+    screen: returns what the client may learn about a change: the change, another message, or None. It is called at
+        delivery, so a queued change is subject to the current authorization.
     """
 
     def __init__(
-        self, requests: Sequence[Request], *, began_s: float, heartbeat_s: float, waiting_max: int = WAITING_MAX
+        self,
+        requests: Sequence[Request],
+        *,
+        began_s: float,
+        heartbeat_s: float,
+        waiting_max: int = WAITING_MAX,
+        screen: Callable[[Watch, Changed], Awaitable[Message | None]] | None = None,
     ) -> None:
         self.requests = requests
         self.began_s = began_s
@@ -33,6 +41,9 @@ class Watch:
         self.accesses: Sequence[Access] = ()
         self.review_at = float("inf")
         """The Unix time of the next unconditional re-authorization."""
+        self.may_have_lost_access = False
+        """Whether the authorization has changed since the client last resynchronized."""
+        self._screen = screen
         self._waiting_max = waiting_max
         self._waiting: deque[Message] = deque()
         self._held = True
@@ -76,9 +87,24 @@ class Watch:
         return self
 
     async def __anext__(self) -> Message:
+        while True:
+            queued, accesses = await self._peek(), self.accesses
+            message: Message | None = queued
+            if isinstance(queued, Changed) and self._screen is not None:
+                message = await self._screen(self, queued)
+            if self._held or accesses is not self.accesses or not self._waiting or self._waiting[0] is not queued:
+                continue  # the watch was paused, ended or overrun meanwhile
+            self._waiting.popleft()
+            if isinstance(message, Resynchronize):
+                self.may_have_lost_access = False
+            if message is not None:
+                return message
+
+    async def _peek(self) -> Message:
+        """Wait until a message can be delivered, and return it without removing it."""
         while self._error is None and (self._held or not self._waiting):
             self._wake.clear()
             await self._wake.wait()
         if self._error is not None:
             raise self._error
-        return self._waiting.popleft()
+        return self._waiting[0]

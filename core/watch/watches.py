@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Protocol
 
 import msgspec
 import structlog
@@ -19,10 +19,11 @@ import structlog
 from holdfast.cluster import beat
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.request import Consistency, Request
 from holdfast.core.watch.index import WatchIndex, WatchTarget
-from holdfast.core.watch.messages import Changed, Established, Heartbeat, Resynchronize
-from holdfast.core.watch.subject import Access, Subject
+from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
+from holdfast.core.watch.subject import Access, Change, Subject, Visibility
 from holdfast.core.watch.watch import Watch
 from holdfast.proto.errors import Conflict, Fatal, HoldfastError, Overloaded, Unavailable
 from holdfast.storage.barrier import Barrier
@@ -52,10 +53,17 @@ log = structlog.stdlib.get_logger(__name__)
 class Gatekeeper(Protocol):
     """Authorizes a watch request."""
 
-    async def __call__(self, request: Request, *, before: Access | None) -> Access:
+    async def __call__(
+        self,
+        request: Request,
+        *,
+        before: Access | None,
+        check: Callable[[HandlerContext, StorageView], Awaitable[None]],
+    ) -> Access:
         """Return the authorization, or raise the error that an equivalent read would.
 
         before: the previous authorization. A successful re-authorization is not audited.
+        check: the engine's own check of the request.
         """
         ...
 
@@ -159,7 +167,7 @@ class Watches:
             raise Overloaded(f"this node has reached its limit of {self._watches_max} watches: use another node")
         # One read barrier covers all the authorizations, so they can use the local state.
         requests = [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests]
-        watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s)
+        watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s, screen=self._screen)
         self._watches[watch] = None
         try:
             await self._begin(watch, since)
@@ -188,7 +196,7 @@ class Watches:
         for _ in range(_ATTEMPTS_MAX):
             before: Sequence[Access | None] = watch.accesses or [None] * len(watch.requests)
             accesses = [
-                await self._access(request, before=previous)
+                await self._access(request, before=previous, check=self._subject.authorize)
                 for request, previous in zip(watch.requests, before, strict=True)
             ]
             self._register(watch, accesses, since)
@@ -205,6 +213,8 @@ class Watches:
             watch.put(Established(since or revision))
         elif targets_changed:
             watch.put(Resynchronize(revision))
+        elif [access.decided_by for access in accesses] != [access.decided_by for access in watch.accesses]:
+            watch.may_have_lost_access = True
         ends = [access.ends.timestamp() for access in accesses]
         watch.accesses, watch.review_at = accesses, min([self._runtime.wall_clock() + REVIEW_S, *ends])
 
@@ -295,9 +305,27 @@ class Watches:
         message = Changed(applied.before, what)
         watches = dict.fromkeys(watch for target in places for watch in target.watches)
         for count, watch in enumerate(watches, 1):
+            if what.has_policy and any(not access.folder and access.path == path for access in watch.accesses):
+                self._schedule_review(watch)
             watch.put(message)
             if not count % NOTIFIED_PER_ITERATION:
                 await asyncio.sleep(0)
+
+    async def _screen(self, watch: Watch, message: Changed) -> Message | None:
+        """Return what a watch may learn about a change. A folder's watch must not reveal names that a list hides."""
+        path = message.what.path
+        below: list[tuple[Access, str]] = []
+        for access in watch.accesses:
+            folder = f"{access.path}/" if access.path else ""
+            if access.folder and path.startswith(folder) and "/" in path[len(folder) :]:
+                below.append((access, path[len(folder) :]))
+            elif path == access.path or (access.folder and path.startswith(folder)):
+                return message
+        visibilities = {await self._subject.visibility(access.context(), name) for access, name in below}
+        if Visibility.NAMED in visibilities:
+            return message
+        may_be_cached = Visibility.UNNAMED in visibilities or watch.may_have_lost_access
+        return Resynchronize(message.revision) if may_be_cached else None
 
     async def _notify_missed(self, watch: Watch, since: int) -> None:
         """Report the changes since a revision. A folder's deleted records leave no trace, so folders are
@@ -316,7 +344,7 @@ class Watches:
     def _key(self, barrier: Barrier, access: Access) -> bytes:
         return barrier.physical(f"{access.view_prefix}/{self._subject.record(access.path)}")
 
-    async def _describe(self, view_prefix: str, path: str, changed: Sequence[bytes] | None) -> Any:
+    async def _describe(self, view_prefix: str, path: str, changed: Sequence[bytes] | None) -> Change:
         barrier = self._barrier()
 
         def changed_below(folder: str) -> Sequence[str]:

@@ -12,11 +12,12 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.json_codec import is_expensive_value
-from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.engines.kv.check_and_set import check_options
 from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.details import secret_details, select_version, version_details
+from holdfast.engines.kv.effects import authorize_metadata_changes
 from holdfast.engines.kv.fields import secret_data, settings
 from holdfast.engines.kv.merge import merge_patch
 from holdfast.engines.kv.records import (
@@ -35,12 +36,14 @@ from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MountSettings, Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.engines.kv.transit_encryption import transit_encrypt
 from holdfast.engines.kv.versions import Attributes
-from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
 VERSION_ID_CHARACTERS_MIN = 32
 
 SAME_ID = {"kind": "version_exists"}
 """Error details for a write of different data under an existing version id."""
+
+_METADATA_ADVICE = "writing settings or tags requires write access to the secret's metadata, not only to its data"
 
 
 async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
@@ -51,9 +54,7 @@ async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
         return await _handle_repeated_write(ctx, view, secret, number, content)
     check_options(ctx.data, secret, required=mount.cas_required)
     changes = settings(ctx.data["settings"]) if ctx.data["settings"] else {}
-    tags = ctx.data["tags"]
-    if changes or (tags is not None and tags != (secret.custom_metadata if secret else {})):
-        await _check_may_change_metadata(ctx, secret)
+    await authorize_metadata_changes(ctx, secret, _METADATA_ADVICE)
     before = secret
     secret = secret or new_secret(ctx)
     return await _add_version(ctx, view, before, secret.with_settings(**changes) if changes else secret, content, mount)
@@ -79,6 +80,7 @@ async def write_attributes(ctx: HandlerContext, view: StorageView) -> Response:
     before = await load_for_update(ctx, view)
     if before is None:
         raise not_found()
+    await authorize_metadata_changes(ctx, before)
     number = select_version(dict(ctx.data), before)
     secret = before
     if (attributes := attributes_of(ctx.data, before.versions[number].attributes)) != secret.versions[
@@ -128,15 +130,6 @@ async def _handle_repeated_write(
             "a version with this id already exists with different data: use a new id for new data", details=SAME_ID
         )
     return _write_response(ctx, secret, number)
-
-
-async def _check_may_change_metadata(ctx: HandlerContext, secret: Secret | None) -> None:
-    operation = Operation.CREATE if secret is None else Operation.UPDATE
-    if not await ctx.allows(operation, f"metadata/{ctx.fields['path']}"):
-        raise PermissionDenied(
-            "permission denied: writing settings or tags requires write access to the secret's metadata, not"
-            " only to its data"
-        )
 
 
 async def _add_version(

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from functools import partial
 from typing import Any
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.names import paced, read_page, select_page
+from holdfast.core.plugin.names import paced, select_page
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.last_access import last_access_date
-from holdfast.engines.kv.listing import Lister
+from holdfast.engines.kv.listing import Lister, NameFilter
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.kv.rotation import rotation_status
 from holdfast.engines.kv.secret import Secret
 
 PAGE_SIZE_MAX = 100
 SCANNED_MAX = 1000
-"""How many secrets a page in storage order returns, and how many it examines."""
+"""How many secrets a page in storage order returns, and after how many examined secrets it ends at the next
+position that the caller may know."""
 
 
 class DetailedLister(Lister):
@@ -50,27 +52,43 @@ class DetailedLister(Lister):
     async def _bounded_page(self, ctx: HandlerContext, view: StorageView) -> tuple[list[str], str]:
         """Return a page in storage order and its cursor. As in AWS and Azure, the page may be short or empty."""
         limit = min(ctx.data["limit"], PAGE_SIZE_MAX)
-        candidates = await read_page(self.names(ctx, view, ctx.data["after"] or ""), SCANNED_MAX)
+        name_filter, previous, examined = self.name_filter(ctx), "", 0
         names: list[str] = []
-        async for name in paced(candidates.keys):
-            if len(names) == limit:
-                return names, names[-1]
-            if await self._is_listed(ctx, view, name):
-                names.append(name)
-        return names, candidates.keys[-1] if candidates.more else ""
+        async with aclosing(self.names(ctx, view, ctx.data["after"] or "")) as candidates:
+            async for name in candidates:
+                if len(names) == limit:
+                    return names, names[-1]
+                if examined >= SCANNED_MAX and (cursor := _cursor_between(previous, name, names)):
+                    return names, cursor
+                if await _is_listed(ctx, view, name_filter, name):
+                    names.append(name)
+                previous, examined = name, examined + 1
+        return names, ""
 
     async def _listed(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+        name_filter = self.name_filter(ctx)
         async for name in self.names(ctx, view, after):
-            if await self._is_listed(ctx, view, name):
+            if await _is_listed(ctx, view, name_filter, name):
                 yield name
 
-    async def _is_listed(self, ctx: HandlerContext, view: StorageView, name: str) -> bool:
-        secret = None if name.endswith("/") else await _load(ctx, view, name)
-        if secret is None or secret.gone(ctx.now) or ctx.data["deleted"] not in (None, secret.deleted is not None):
-            return False
-        if not ctx.data["filtered"] and await ctx.allows(Operation.READ, f"metadata/{_path(ctx, name)}"):
-            return True
-        return await self.may_see(ctx, name)
+
+def _cursor_between(previous: str, following: str, listed: list[str]) -> str:
+    """Return a cursor that continues at `following`, or "" if every such cursor would reveal a hidden name.
+
+    The caller knows the listed names, and may list the names directly below the request's folder.
+    """
+    if listed[-1:] == [previous] or "/" not in previous.removesuffix("/"):
+        return previous
+    folder, separator, _ = following.partition("/")
+    return folder if separator and folder != previous.partition("/")[0] else ""
+
+
+async def _is_listed(ctx: HandlerContext, view: StorageView, name_filter: NameFilter, name: str) -> bool:
+    if name.endswith("/") or await name_filter.is_restricted(name):
+        return False
+    is_described = not ctx.data["filtered"] and await ctx.allows(Operation.READ, f"metadata/{_path(ctx, name)}")
+    secret = await _load(ctx, view, name) if is_described or await name_filter.may_use(name) else None
+    return secret is not None and not secret.gone(ctx.now) and ctx.data["deleted"] in (None, secret.deleted is not None)
 
 
 def _path(ctx: HandlerContext, name: str) -> str:

@@ -10,6 +10,7 @@ from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.times import go_duration, rfc3339
 from holdfast.engines.kv import last_access as accesses
+from holdfast.engines.kv.effects import READ
 from holdfast.engines.kv.records import DELETED, load, not_found, read_content
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import PENDING
@@ -32,6 +33,14 @@ def select_version(data: dict[str, Any], secret: Secret) -> int:
         raise NotFound("the secret has no such version: it was never written, or was removed because of max_versions")
     if set(selected) > {number}:
         raise FailedPrecondition("version, version_id and stage select different versions: send only one of them")
+    return number
+
+
+async def select_version_to_read(ctx: HandlerContext, secret: Secret) -> int:
+    """Like `select_version`. A policy's restrictions on `version` apply to an older version however it is selected."""
+    number = select_version(dict(ctx.data), secret)
+    if number != secret.current and not ctx.data["version"]:
+        await ctx.authorize(READ, implied={"version": number})
     return number
 
 
@@ -105,7 +114,7 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     if secret.deleted is not None:
         raise FailedPrecondition("the secret is deleted: recover it to read it", details=DELETED)
-    number = select_version(dict(ctx.data), secret)
+    number = await select_version_to_read(ctx, secret)
     if not secret.readable(number, ctx.now):
         raise NotFound("this version is deleted or destroyed")
     if ctx.data["accessed"]:

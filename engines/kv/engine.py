@@ -6,7 +6,7 @@ Handlers take time and randomness only from the context, because they may be ret
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 from holdfast.common import json_worker
@@ -20,12 +20,15 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
+from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.engines.kv import effects
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
 from holdfast.engines.kv.database_rotation import Databases
 from holdfast.engines.kv.detailed_list import DetailedLister
-from holdfast.engines.kv.details import read_with_details, select_version
+from holdfast.engines.kv.details import read_with_details, select_version_to_read
 from holdfast.engines.kv.fields import (
     ATTRIBUTES,
     DELETION,
@@ -75,7 +78,7 @@ from holdfast.engines.kv.recovery import (
     with_recovery_info,
 )
 from holdfast.engines.kv.resource_policy import check_policy
-from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS
+from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS, diagnose_policies
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.rotating import rotate_due
 from holdfast.engines.kv.rotation_paths import ROTATION_PATHS
@@ -115,6 +118,10 @@ class KvEngine:
         """Rotate secrets that are due, and purge deleted secrets whose recovery window has expired."""
         return await rotate_due(context, view, self._databases) or await purge_due(context, view)
 
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report resource policies that a write would now reject."""
+        return diagnose_policies(view)
+
     def check_options(self, options: Mapping[str, str]) -> None:
         """Raise InvalidArgument for unsupported mount options."""
         if not options.keys() <= {"version"}:
@@ -150,7 +157,7 @@ async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
     if secret.guarded:
         await check_policy(ctx, view, secret)
     if ctx.data["version_id"] or ctx.data["stage"]:
-        number = select_version(dict(ctx.data), secret)
+        number = await select_version_to_read(ctx, secret)
     readable = secret.readable(number, ctx.now)
     data: object = None
     stored = None
@@ -247,8 +254,6 @@ _PUT_DATA = OperationSpec(with_recovery_info(write_data), "Write a new version o
 _PUT_METADATA = OperationSpec(write_metadata, "Update a secret's metadata.", METADATA)
 _PUT_CONFIG = OperationSpec(write_config, "Update the mount's configuration.", MOUNT_SETTINGS)
 
-_LISTER = DetailedLister("data/", "metadata/")
-
 _PATHS: tuple[PathSpec, ...] = (
     PathSpec(
         "config",
@@ -331,7 +336,7 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.UPDATE: _PUT_METADATA,
             Operation.PATCH: OperationSpec(patch_metadata, "Update part of a secret's metadata.", SETTINGS_PATCH),
             Operation.LIST: OperationSpec(
-                with_recovery_info(DetailedLister("data/", "metadata/")), "List the keys under a path.", DETAILED_PAGE
+                with_recovery_info(DetailedLister("data/", effects.LIST)), "List the keys under a path.", DETAILED_PAGE
             ),
             Operation.DELETE: OperationSpec(
                 with_recovery_info(delete_secret), "Delete a secret with all its versions.", DELETION
@@ -419,4 +424,4 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
 )
 
-_SERVING = tuple(dataclasses.replace(spec, serves=VERSIONED_SECRETS) for spec in _PATHS)
+_SERVING = with_effects((dataclasses.replace(spec, serves=VERSIONED_SECRETS) for spec in _PATHS), effects.EFFECTS)

@@ -11,8 +11,9 @@ from collections.abc import Mapping
 import msgspec
 
 from holdfast.common.json_codec import encode
-from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Response, StorageView, Text
+from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Operation, Response, StorageView, Text
 from holdfast.core.plugin.forms import Objects
+from holdfast.engines.kv import effects
 from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
 from holdfast.engines.kv.records import drop, load_for_update, new_secret, read_settings, store, version_data_key
 from holdfast.engines.kv.responses import version_metadata
@@ -82,6 +83,9 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
     number does not directly follow the newest version.
     """
     before, mount = await load_for_update(ctx, view), await read_settings(view)
+    await ctx.authorize(effects.IMPORT)
+    await ctx.authorize(effects.WRITE, operation=Operation.CREATE if before is None else Operation.UPDATE)
+    await effects.authorize_metadata_changes(ctx, before)
     secret = before or new_secret(ctx, ctx.data["created_time"] or ctx.data["versions"][0]["created_time"])
     secret = secret.with_settings(**settings(ctx.data, SETTINGS))
     for entry in ctx.data["versions"]:

@@ -2,32 +2,103 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import AsyncGenerator
 from functools import partial
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.names import scan, select_page
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import NotFound
 
+_CACHED_FOLDERS_MAX = 1024
 
-class Lister:
-    """A handler that lists the names directly below a path or, with `recursive`, all secret paths at any depth.
 
-    With `filtered`, it omits names that the caller can neither read nor list. With `filtered` or `more`, the response's
-    `more` says whether another page follows.
+class _Folder(enum.IntEnum):
+    """What a caller may learn about the names in a folder, in ascending order."""
 
-    sees, lists: the path prefixes for read and list permission checks ("data/", "metadata/").
+    RESTRICTED = enum.auto()
+    """Nothing: a rule denies listing the folder."""
+    UNLISTABLE = enum.auto()
+    """The names of the secrets that the caller may read."""
+    LISTABLE = enum.auto()
+
+
+class NameFilter:
+    """Decides which names a request that may list one folder can learn at any depth below that folder.
+
+    Names are relative to the request's folder. reads: the path prefix at which secrets are read, such as "data/".
+    lists: the effect of listing a folder.
     """
 
-    def __init__(self, sees: str, lists: str) -> None:
-        self._sees = sees
+    def __init__(self, ctx: HandlerContext, reads: str, lists: Effect) -> None:
+        self._ctx = ctx
+        self._reads = reads
+        self._lists = lists
+        self._folders: dict[str, _Folder] = {}
+
+    async def reveals(self, name: str) -> bool:
+        """Return whether the caller could find the name by listing each folder, or else may read the secret."""
+        folder = await self._folder(_parent(name))
+        return folder is _Folder.LISTABLE or (folder is _Folder.UNLISTABLE and await self.may_use(name))
+
+    async def is_restricted(self, name: str) -> bool:
+        """Return whether a rule denies listing one of the folders that lead to the name."""
+        return await self._folder(_parent(name)) is _Folder.RESTRICTED
+
+    async def may_use(self, name: str) -> bool:
+        """Return whether the caller may read the secret or, for a folder, list it."""
+        if name.endswith("/"):
+            return await self._ctx.allows(Operation.LIST, self._lists.path({"path": self.path(name)}))
+        return await self._ctx.allows(Operation.READ, self._reads + self.path(name))
+
+    def path(self, name: str) -> str:
+        """Return a name's path relative to the mount."""
+        return f"{self._ctx.fields['path'].removesuffix('/')}/{name}".removeprefix("/")
+
+    async def _folder(self, name: str) -> _Folder:
+        """Return the least access among a folder and its ancestors."""
+        access, end = _Folder.LISTABLE, 0
+        while end < len(name) and access is not _Folder.RESTRICTED:
+            end = name.index("/", end) + 1
+            access = min(access, self._folders.get(name[:end]) or await self._check_folder(name[:end]))
+        return access
+
+    async def _check_folder(self, name: str) -> _Folder:
+        if not await self._ctx.permits(self._lists, {"path": self.path(name)}):
+            access = _Folder.RESTRICTED
+        else:
+            access = _Folder.LISTABLE if await self.may_use(name) else _Folder.UNLISTABLE
+        if len(self._folders) >= _CACHED_FOLDERS_MAX:
+            self._folders.clear()
+        self._folders[name] = access
+        return access
+
+
+def _parent(name: str) -> str:
+    """Return the folder that contains a secret or a folder, with its trailing slash; "" at the top."""
+    return name[: name.removesuffix("/").rfind("/") + 1]
+
+
+class Lister:
+    """A handler that lists the names directly below a path or, with `recursive`, the secret paths at any depth that
+    `NameFilter` reveals.
+
+    With `filtered`, it omits names that the caller can neither read nor list. With `filtered` or `more`, the response's
+    `more` says whether another page follows. reads, lists: see `NameFilter`.
+    """
+
+    def __init__(self, reads: str, lists: Effect) -> None:
+        self._reads = reads
         self._lists = lists
 
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return one page of names. Raise NotFound if an unfiltered list is empty."""
         filtered = ctx.data["filtered"]
-        page = await select_page(ctx, partial(self._visible if filtered else self.names, ctx, view))
+        page = await select_page(
+            ctx, partial(self._visible if filtered or ctx.data["recursive"] else self.names, ctx, view)
+        )
         if not (page.keys or ctx.data["after"] or filtered):
             raise NotFound("nothing is stored below this path")
         return Response(data={"keys": page.keys} | ({"more": page.more} if filtered or ctx.data["more"] else {}))
@@ -37,14 +108,12 @@ class Lister:
         folder = f"meta/{ctx.fields['path']}".removesuffix("/")
         return (scan_tree if ctx.data["recursive"] else scan)(view, folder, after)
 
-    async def _visible(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
-        async for name in self.names(ctx, view, after):
-            if await self.may_see(ctx, name):
-                yield name
+    def name_filter(self, ctx: HandlerContext) -> NameFilter:
+        """Return the filter for one request."""
+        return NameFilter(ctx, self._reads, self._lists)
 
-    async def may_see(self, ctx: HandlerContext, name: str) -> bool:
-        """Return whether the caller may read the secret or, for a folder, list it."""
-        path = "/".join(part for part in (ctx.fields["path"].removesuffix("/"), name) if part)
-        if name.endswith("/"):
-            return await ctx.allows(Operation.LIST, self._lists + path)
-        return await ctx.allows(Operation.READ, self._sees + path)
+    async def _visible(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+        names = self.name_filter(ctx)
+        async for name in self.names(ctx, view, after):
+            if await names.reveals(name) and (not ctx.data["filtered"] or await names.may_use(name)):
+                yield name

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
+from holdfast.engines.kv.effects import authorize_metadata_changes
 from holdfast.engines.kv.fields import MOUNT_SETTINGS, merge_custom_metadata, settings
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.records import CONFIG, load, load_for_update, new_secret, not_found, read_settings, store
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
 from holdfast.engines.kv.rotation import rotation_status
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _EMPTY_RESPONSE = Response()
+_PATCH_ADVICE = "changing key or replicas needs update on metadata/<path>, not patch"
 
 
 async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
@@ -37,6 +39,7 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         return _EMPTY_RESPONSE
     before = await load_for_update(ctx, view)
     check_exists(ctx.data["exists"], before)
+    await authorize_metadata_changes(ctx, before)
     secret = before or new_secret(ctx)
     if changes or before is None:
         secret = secret.with_settings(**changes)
@@ -50,9 +53,7 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is None:
         raise not_found()
     changes = settings(ctx.data) | {"custom_metadata": merge_custom_metadata(ctx.data, secret)}
-    exposes = any(changes.get(name, getattr(secret, name)) != getattr(secret, name) for name in ("key", "replicas"))
-    if exposes and not await ctx.allows(Operation.UPDATE, f"metadata/{ctx.fields['path']}"):
-        raise PermissionDenied("permission denied: changing key or replicas needs update on metadata/<path>, not patch")
+    await authorize_metadata_changes(ctx, secret, _PATCH_ADVICE)
     if any(change is not None for change in changes.values()):
         store(ctx, view, secret, secret.with_settings(**changes))
     return _EMPTY_RESPONSE

@@ -13,6 +13,7 @@ import msgspec
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.engines.kv import effects
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.records import (
     PURGE,
@@ -67,6 +68,7 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
             )
         window_s = mount.recovery_window_s  # AWS's clients always send a window
     if not window_s:
+        await ctx.authorize(effects.PURGE)
         remove(view, ctx.fields["path"], secret)
         return Response()
     if secret.deleted is None:
@@ -121,6 +123,7 @@ async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
             secret = decode_secret(await view.get(f"meta/{path}")) if path else None
             if secret is not None and secret.id == name and secret.gone(context.now):
                 remove(view, path, secret)
+                context.audit(effects.PURGE, {"path": path})
                 remaining -= 1
         if remaining <= 0:
             return True

@@ -13,8 +13,9 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
-from holdfast.engines.kv.fields import SETTINGS
+from holdfast.core.plugin import Caller, HandlerContext, StorageView
+from holdfast.core.plugin.effects import Effect
+from holdfast.engines.kv.effects import AWS_ACTIONS, TAG, metadata_changes
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
@@ -22,36 +23,6 @@ MALFORMED_POLICY = {"kind": "malformed_policy"}
 _SERVICE = "secretsmanager:"
 _VERSIONS = ("2012-10-17", "2008-10-17")
 _STATEMENT_ELEMENTS = frozenset(("Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource"))
-
-_ACTIONS: Mapping[tuple[str, Operation], str] = {
-    ("data", Operation.READ): "GetSecretValue",
-    ("data", Operation.CREATE): "PutSecretValue",
-    ("data", Operation.UPDATE): "PutSecretValue",
-    ("data", Operation.PATCH): "PutSecretValue",
-    ("data", Operation.DELETE): "DeleteSecret",
-    ("subkeys", Operation.READ): "GetSecretValue",
-    ("backup", Operation.READ): "GetSecretValue",
-    ("delete", Operation.UPDATE): "DeleteSecret",
-    ("undelete", Operation.UPDATE): "RestoreSecret",
-    ("destroy", Operation.UPDATE): "DeleteSecret",
-    ("import", Operation.UPDATE): "PutSecretValue",
-    ("metadata", Operation.READ): "DescribeSecret",
-    ("metadata", Operation.CREATE): "UpdateSecret",
-    ("metadata", Operation.UPDATE): "UpdateSecret",
-    ("metadata", Operation.PATCH): "TagResource",
-    ("metadata", Operation.DELETE): "DeleteSecret",
-    ("recover", Operation.UPDATE): "RestoreSecret",
-    ("purge", Operation.UPDATE): "DeleteSecret",
-    ("attributes", Operation.UPDATE): "UpdateSecret",
-    ("stages", Operation.UPDATE): "UpdateSecretVersionStage",
-    ("rotation", Operation.READ): "DescribeSecret",
-    ("rotation", Operation.UPDATE): "RotateSecret",
-    ("rotation", Operation.DELETE): "CancelRotateSecret",
-    ("resource-policy", Operation.READ): "GetResourcePolicy",
-    ("resource-policy", Operation.UPDATE): "PutResourcePolicy",
-    ("resource-policy", Operation.DELETE): "DeleteResourcePolicy",
-}
-"""The AWS action name of each operation on a secret, by the first segment of its path."""
 
 
 async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -> None:
@@ -62,21 +33,23 @@ async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -
             raise PermissionDenied("permission denied: the secret's resource policy denies this")
 
 
+async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: Effect) -> None:
+    """Raise PermissionDenied if the secret's resource policy denies an effect to every principal.
+
+    This is the check for periodic work, which has no caller.
+    """
+    if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
+        statements = [statement for statement in parse_statements(text.decode()) if "Principal" in statement]
+        if denies(statements, AWS_ACTIONS[effect], Caller()):
+            raise PermissionDenied(f"the secret's resource policy denies {AWS_ACTIONS[effect]} to every principal")
+
+
 def _actions(ctx: HandlerContext, secret: Secret) -> set[str]:
-    """Return the action of a request's path, and those of the settings and tags that it changes."""
-    route = ctx.path.partition("/")[0]
-    action = _ACTIONS.get((route, ctx.operation), "UpdateSecret")
-    if route not in ("data", "metadata", "attributes") or ctx.operation in (Operation.READ, Operation.DELETE):
-        return {action}
-    sent = {name: value for name, value in (ctx.data.get("settings") or ctx.data).items() if value is not None}
-    tags = [value for value in (ctx.data.get("tags"), sent.get("custom_metadata")) if value is not None]
-    changes = set()
-    if sent.keys() & (SETTINGS.keys() - {"custom_metadata"}):
-        changes.add("UpdateSecret")
-    if any(value != secret.custom_metadata or route == "attributes" for value in tags):
-        changes.add("TagResource")
-    is_metadata_patch = (route, ctx.operation) == ("metadata", Operation.PATCH)
-    return changes if changes and is_metadata_patch else {action, *changes}
+    """Return the actions of the effects that the request's route always has, and of its changes to the metadata."""
+    effects = [declared.effect for declared in ctx.effects if not declared.via.in_handler]
+    effects += metadata_changes(ctx, secret)
+    assert ctx.effects, "every operation on a secret declares its effects"
+    return {AWS_ACTIONS[effect] for effect in effects or (TAG,)}  # a patch that changes nothing counts as tagging
 
 
 def parse_statements(text: str) -> Sequence[Mapping[str, Any]]:
@@ -135,12 +108,11 @@ def _check(statement: Mapping[str, Any]) -> None:
 def _check_denial(statement: Mapping[str, Any]) -> None:
     """Raise InvalidArgument if a Deny statement names an unsupported principal or action."""
     for principal in _principals(statement):
-        kind, _, name = principal.rpartition(":")[2].partition("/")
-        if not (principal == "*" or kind == "root" or principal.isdecimal() or (kind in ("user", "role") and name)):
+        if _parse_principal(principal) is None:
             raise _malformed('can deny access only to users, roles, accounts or "*"')
     for pattern in _as_string_list(statement.get("Action", [])):
-        if not any(_action_matches(action, pattern) for action in _ACTIONS.values()):
-            known = ", ".join(sorted(set(_ACTIONS.values())))
+        if not any(_action_matches(action, pattern) for action in AWS_ACTIONS.values()):
+            known = ", ".join(sorted(set(AWS_ACTIONS.values())))
             raise _malformed(f'can deny only actions such as "{_SERVICE}GetSecretValue", from this list: {known}')
 
 
@@ -174,7 +146,8 @@ def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller)
 
 
 def _statement_matches(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:
-    named = any(_principal_matches(principal, caller) for principal in _principals(statement))
+    exempts = "NotPrincipal" in statement
+    named = any(_principal_matches(principal, caller, exempts=exempts) for principal in _principals(statement))
     actions = _as_string_list(statement.get("Action", statement.get("NotAction")))
     listed = any(_action_matches(action, pattern) for pattern in actions)
     return named is ("Principal" in statement) and listed is ("Action" in statement)
@@ -184,14 +157,39 @@ def _action_matches(action: str, pattern: str) -> bool:
     return fnmatch.fnmatchcase((_SERVICE + action).lower(), pattern.lower())
 
 
-def _principal_matches(principal: str, caller: Caller) -> bool:
+def _parse_principal(principal: str) -> tuple[str, str] | None:
+    """Return a principal's kind ("user", "role" or "account") and name, or None if it is not supported.
+
+    The name may begin with an IAM path: `role/service/app` is the role `app`.
+    """
+    resource = principal.split(":", 5)[-1] if principal.startswith("arn:") else principal.rpartition(":")[2]
+    kind, _, name = resource.partition("/")
+    if principal == "*" or kind == "root" or principal.isdecimal():
+        return "account", ""
+    return (kind, name) if kind in ("user", "role") and name.rpartition("/")[2] else None
+
+
+def _principal_matches(principal: str, caller: Caller, *, exempts: bool) -> bool:
     """Return whether an ARN matches the caller.
 
     A user matches the entity with that name, a role matches tokens with that policy, and an account matches everyone.
+
+    exempts: the ARN is a NotPrincipal, so a match lifts the denial. Doubt is always resolved towards denial: only a
+        Principal matches by wildcard, without the case of an entity's name, or, in a policy that was stored before
+        unsupported principals were rejected, matches everyone.
     """
-    kind, _, name = principal.rpartition(":")[2].partition("/")
-    if kind == "user":
-        return caller.facts is not None and caller.facts.name == name
-    if kind == "role":
-        return name in caller.policies
-    return principal == "*" or kind == "root" or principal.isdecimal()
+    parsed = _parse_principal(principal)
+    if parsed is None:
+        return not exempts
+    kind, path = parsed
+    if kind == "account":
+        return True
+    names = caller.policies if kind == "role" else () if caller.facts is None else (caller.facts.name,)
+    if exempts:
+        return _last(path).lower() in names if kind == "role" else path in names or _last(path) in names
+    patterns = (pattern.lower().replace("[", "[[]") for pattern in (path, _last(path)))
+    return any(fnmatch.fnmatchcase(name.lower(), pattern) for pattern in patterns for name in names)
+
+
+def _last(path: str) -> str:
+    return path.rpartition("/")[2]

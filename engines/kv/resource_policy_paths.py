@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 
 from holdfast.core.plugin import (
     Boolean,
@@ -15,7 +15,9 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.engines.kv.records import load, load_for_update, not_found, store
+from holdfast.core.plugin.diagnostics import Finding, revalidate
+from holdfast.core.plugin.walking import scan_tree
+from holdfast.engines.kv.records import decode_secret, load, load_for_update, not_found, store
 from holdfast.engines.kv.resource_policy import MALFORMED_POLICY, denies, is_public, parse_new_statements
 from holdfast.proto.errors import InvalidArgument
 
@@ -86,6 +88,22 @@ async def validate_policy(ctx: HandlerContext, view: StorageView) -> Response:  
     if denies(statements, "PutResourcePolicy", ctx.caller):
         errors.append({"check": "LOCKOUT", "message": "the policy would prevent you from changing it again"})
     return Response(data={"errors": errors})
+
+
+async def diagnose_policies(view: StorageView) -> AsyncIterator[Finding]:
+    """Yield a finding for each stored resource policy that a write would now reject."""
+    invalid: dict[str, str] = {}
+    async for secret_id in scan_tree(view, "policy"):
+        text = await view.get(f"policy/{secret_id}")
+        if text is not None and revalidate("", parse_new_statements, text.decode()):
+            invalid[secret_id] = text.decode()
+    if not invalid:
+        return
+    async for path in scan_tree(view, "meta"):  # a policy does not record its secret's path
+        secret = decode_secret(await view.get(f"meta/{path}"))
+        if secret is not None and secret.id in invalid:
+            for finding in revalidate(f"resource-policy/{path}", parse_new_statements, invalid[secret.id]):
+                yield finding
 
 
 _PATH = {"path": "The path of the secret, relative to the mount."}

@@ -20,10 +20,12 @@ from holdfast.core.plugin.helpers.due_index import due_at, first_due
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
+from holdfast.engines.kv import effects
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.database_rotation import QUOTING, Databases, next_username, set_password
 from holdfast.engines.kv.random_password import RULES, generate_password
 from holdfast.engines.kv.records import decode_secret, drop, read_settings, version_data_key
+from holdfast.engines.kv.resource_policy import check_policy_for_everyone
 from holdfast.engines.kv.rotation import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
 from holdfast.engines.kv.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.secret import Secret
@@ -155,6 +157,7 @@ class _RotationStep:
         """Write the new value with the label AWSPENDING."""
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) is None:
+            await check_policy_for_everyone(self._view, secret, effects.WRITE)
             _check_no_transit_key(secret.key)
             value = encode(self._new_value(rotator, await self._value(secret, CURRENT)), field="data")
             changed, dropped = secret.with_new_version(
@@ -163,6 +166,7 @@ class _RotationStep:
             self._store(changed)
             self._view.put(version_data_key(secret, changed.newest), value)
             drop(self._view, secret, dropped)
+            self._context.audit(effects.WRITE, {"path": self._rotation.path})
         return self._at(1)
 
     def _new_value(self, rotator: Rotator, value: dict[str, Any]) -> dict[str, Any]:
@@ -183,6 +187,7 @@ class _RotationStep:
         number = secret.number_of(self._rotation.version_id)
         if number is None:
             raise FailedPrecondition("the pending version no longer exists: cancel this rotation and start another")
+        await check_policy_for_everyone(self._view, secret, effects.MOVE_STAGE)
         if rotator.type in DATABASES:
             if self._now < self._rotation.rotated + LATE_S:  # a stalled node may still set the old password
                 return msgspec.structs.replace(self._rotation, due=self._rotation.rotated + LATE_S)
@@ -196,6 +201,7 @@ class _RotationStep:
         if changed.labels().get(PENDING) == number:
             changed = changed.with_label(PENDING, None, number)
         self._store(changed)
+        self._context.audit(effects.MOVE_STAGE, {"path": self._rotation.path})
         return self._done()
 
     async def _admin(self, rotator: Rotator) -> dict[str, Any]:

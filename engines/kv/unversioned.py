@@ -17,6 +17,7 @@ import msgspec
 
 from holdfast.common import json_codec, json_worker
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.effects import Effect, with_effects
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
 from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing import Lister
@@ -66,7 +67,7 @@ class UnversionedEngine:
         return "kv"
 
     def paths(self) -> Sequence[PathSpec]:
-        return _PATHS
+        return _SERVING
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -125,6 +126,15 @@ _REFRESH = Duration("How soon clients should read the secret again.")
 
 _WRITE = OperationSpec(_write, "Write the secret. The request's key-value pairs replace its data.", free_form=True)
 
+_LIST = Effect("secret.list", "list {path...}")
+
+_EFFECTS = (
+    _LIST,
+    Effect("secret.read", "read {path...}"),
+    Effect("secret.write", "update {path...}"),
+    Effect("secret.delete", "delete {path...}"),
+)
+
 _PATHS: tuple[PathSpec, ...] = (
     PathSpec(
         "{path...}",
@@ -133,10 +143,12 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.CREATE: _WRITE,
             Operation.UPDATE: _WRITE,
             Operation.DELETE: OperationSpec(_delete, "Delete the secret."),
-            Operation.LIST: OperationSpec(Lister("", ""), "List the keys under a path.", PAGE),
+            Operation.LIST: OperationSpec(Lister("", _LIST), "List the keys under a path.", PAGE),
         },
         "An unversioned secret.",
         captures={"path": "The path of the secret, relative to the mount."},
         exists=_exists,
     ),
 )
+
+_SERVING = with_effects(_PATHS, _EFFECTS)

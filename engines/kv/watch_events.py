@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 import msgspec
 
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import HandlerContext, Operation, StorageView
+from holdfast.core.watch import Visibility
+from holdfast.engines.kv.effects import LIST
+from holdfast.engines.kv.listing import NameFilter
+from holdfast.engines.kv.records import load
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import is_unversioned
 from holdfast.proto.errors import Corruption
@@ -37,11 +41,13 @@ class SecretChange:
 
     path: relative to the mount.
     version: the version that `kind` refers to, or 0 if the secret no longer exists.
+    has_policy: whether the secret has a resource policy.
     """
 
     path: str = field(repr=False)
     kind: ChangeKind
     version: int
+    has_policy: bool = False
 
 
 class WatchedSecrets:
@@ -49,6 +55,16 @@ class WatchedSecrets:
 
     def record(self, path: str) -> str:
         return f"meta/{path}" if path else "meta"
+
+    async def authorize(self, ctx: HandlerContext, view: StorageView) -> None:
+        if ctx.operation is not Operation.LIST:
+            await load(ctx, view)
+
+    async def visibility(self, ctx: HandlerContext, name: str) -> Visibility:
+        names = NameFilter(ctx, "data/", LIST)
+        if await names.reveals(name):
+            return Visibility.NAMED
+        return Visibility.UNNAMED if await names.may_use(name) else Visibility.HIDDEN
 
     async def describe(
         self, view: StorageView, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime
@@ -62,6 +78,11 @@ class WatchedSecrets:
             secret = Secret.decode(record)
         except (msgspec.MsgspecError, ValueError):
             raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
+        return replace(self._describe_secret(secret, path, changed_below, now), has_policy=secret.guarded)
+
+    def _describe_secret(
+        self, secret: Secret, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime
+    ) -> SecretChange:
         if secret.gone(now):
             return SecretChange(path, ChangeKind.DESTROYED, 0)
         if secret.deleted is not None:

@@ -18,6 +18,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import PAGING
@@ -31,6 +32,7 @@ from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki import tidy as tidying
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme import paths as acme
+from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issue_sign import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.paths import managed_paths
@@ -62,7 +64,7 @@ class PkiEngine:
         """State for HSM key generation: see `managed/hsm_keys.py`."""
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             *_PUBLIC,
             *_CERTIFICATES,
             *managed_paths(self._hsm),
@@ -70,6 +72,7 @@ class PkiEngine:
             *_SETTINGS,
             *acme.paths(),
         )
+        return with_effects(paths, EFFECTS)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke the certificate of a lease that has expired or was revoked."""

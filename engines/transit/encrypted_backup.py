@@ -13,7 +13,7 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     decrypt_backup,
     encrypt_backup,
 )
-from holdfast.engines.transit import store
+from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.key_creation import check_restorable
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.engines.transit.soft_delete import check_name_available, describe_with_rules
@@ -57,6 +57,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
             "the backup was created by a newer version of Holdfast: upgrade this node", field="backup"
         ) from None
     await check_may_create(ctx, f"versions/{backup.name}")
+    await ctx.authorize(effects.RESTORE, {"name": backup.name})
     if await store.find(view, backup.name) is not None:
         raise AlreadyExists("a key with this name already exists: delete and purge it first")
     await check_name_available(view, backup.name)

@@ -7,6 +7,7 @@ from functools import partial
 
 from holdfast.core.plugin import Field, Operation, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.contract import Handler
+from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
 from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
@@ -14,7 +15,7 @@ from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.transit import certificates, encryption, jose, keys, signing, versions
+from holdfast.engines.transit import certificates, effects, encryption, jose, keys, signing, versions
 from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
@@ -33,7 +34,7 @@ class TransitEngine:
         self._hsm = hsm or NoHsm()
         self._planned: dict[str, bytes] = {}
         """The HSM object ids reserved for pending rotations, by label (see `hsm.rotate`)."""
-        self._paths = (*_PATHS, *_hsm_capable_paths(self._hsm))
+        self._paths = with_effects((*_PATHS, *_hsm_capable_paths(self._hsm)), effects.EFFECTS)
 
     def paths(self) -> Sequence[PathSpec]:
         return self._paths

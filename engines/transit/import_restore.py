@@ -17,7 +17,7 @@ from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Respo
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.engines.transit import backup_format as backup
-from holdfast.engines.transit import store
+from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.encryption import CONTEXT
 from holdfast.engines.transit.hsm import create_version as make_in_hsm
 from holdfast.engines.transit.key_creation import check_restorable, imported_version, new_id
@@ -224,6 +224,8 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(
             "the key name in the backup is not valid in Holdfast: restore it at restore/<name>", field="backup"
         )
+    if "name" not in ctx.fields:
+        await ctx.authorize(effects.RESTORE, {"name": name}, implied={"force": True} if ctx.data["force"] else {})
     before = await store.find(view, name)
     if before is not None and not ctx.data["force"]:
         raise AlreadyExists(

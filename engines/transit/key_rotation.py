@@ -9,6 +9,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import hsm, store
+from holdfast.engines.transit.effects import ROTATE
 from holdfast.engines.transit.key_creation import KeyContext, generate_version, with_separate_cbc
 from holdfast.engines.transit.keyring import CONVERGENT, Key
 from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
@@ -52,6 +53,7 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
                 await rotate(context, view, name, key)
             except FailedPrecondition:
                 continue  # the key has reached its version limit
+            context.audit(ROTATE, {"name": name})
             rotated += 1
     if rotated:
         return True
@@ -63,5 +65,7 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
         except (Unavailable, Unimplemented) as error:
             log.warning("hsm_key_not_rotated", problem=error.reason)
             return False
+        if (current := await store.find(view, name)) is not None and current.latest != key.latest:
+            context.audit(ROTATE, {"name": name})
         return True
     return await destroy_leftover(module, context, view)

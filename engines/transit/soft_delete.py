@@ -16,7 +16,7 @@ from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.transit import store
+from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.keyring import Key
 from holdfast.engines.transit.version_response import describe_version
 from holdfast.proto.errors import AlreadyExists, Corruption, FailedPrecondition, NotFound
@@ -114,6 +114,7 @@ async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
         }
         for name, deleted in overdue.items():
             _remove(view, name, deleted)
+            context.audit(effects.DELETE, {"name": name})
         if overdue:
             return True
     return False

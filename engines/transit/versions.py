@@ -10,7 +10,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
-from holdfast.engines.transit import store
+from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.hsm import create_version as make_in_hsm
 from holdfast.engines.transit.key_creation import create_key, imported_version, new_id
 from holdfast.engines.transit.key_rotation import rotate
@@ -46,6 +46,8 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Generate or import a version, creating the key if it does not exist."""
     name, supplied_key = ctx.fields["name"], ctx.data["private_key"]
     before = await store.find(view, name)
+    if supplied_key is not None:
+        await ctx.authorize(effects.IMPORT if before is None else effects.IMPORT_VERSION)
     kind = TYPES.get(ctx.data["type"] or (before.type if before else DEFAULT))
     if kind is None:
         raise InvalidArgument("type must include a parameter set, such as ml-dsa-65", field="type")

@@ -100,8 +100,13 @@ POLICIES = Conformance(
     ],
 )
 
+
+async def _no_problem(scope: object, path: str) -> str:
+    return ""
+
+
 NETWORK = Conformance(
-    lambda: NetworkEngine(NetworkGuard(runtime=Runtime(wall_clock=START.timestamp)), "node-1"),
+    lambda: NetworkEngine(NetworkGuard(runtime=Runtime(wall_clock=START.timestamp)), "node-1", _no_problem),
     [
         Sample("update", "rule/office", {"path": "secret/", "cidrs": "10.0.0.0/8"}),
         Sample("update", "rule/other", {"path": "secret/", "cidrs": "10.0.0.0/8"}, refused=AlreadyExists),

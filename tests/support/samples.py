@@ -2,6 +2,7 @@
 
 from support.client_certificates import Authority
 from support.issuer import Issuer
+from support.once import asked_by_an_operator
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.aws import AwsMethod
@@ -117,6 +118,7 @@ PLAIN_KV = Conformance(
         Sample("read", "app/db", refused=NotFound),
     ],
     options={"version": "1"},
+    context=asked_by_an_operator,
 )
 
 CUBBYHOLE = Conformance(

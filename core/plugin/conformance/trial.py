@@ -177,6 +177,7 @@ class Trial:
                 now=now,
                 random_bytes=Randomness(f"{index} {attempt}"),
                 options=self.options,
+                effects=declared.effects,
             )
         )
         if spec.exists is not None and Operation(sample.operation) in _FALLBACK:

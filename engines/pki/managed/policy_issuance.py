@@ -13,13 +13,14 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtensionOID
 
-from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
+from holdfast.core.plugin import Caller, HandlerContext, StorageView
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuance as signing
 from holdfast.engines.pki import issue_sign as issuing
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki import x509_builder as certificates
+from holdfast.engines.pki.effects import ISSUE
 from holdfast.engines.pki.managed.model import (
     SELF,
     UNKNOWN,
@@ -31,7 +32,7 @@ from holdfast.engines.pki.managed.model import (
 )
 from holdfast.engines.pki.role import VERBATIM, Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, Subject, SubjectAltNames
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _DN_ATTRIBUTES: Mapping[str, str] = {
     "CN": "common_name",
@@ -144,14 +145,25 @@ async def authorize(ctx: HandlerContext, view: StorageView, policy: Policy) -> s
     if policy.issuer in (SELF, UNKNOWN):
         return ""
     name, _ = await role_of(view, policy.issuer)
-    await check_allowed(ctx, name)
+    await check_allowed(ctx, name, _issue_parameters(ctx, policy))
     return name
 
 
-async def check_allowed(ctx: HandlerContext, role: str) -> None:
-    """Raise PermissionDenied unless the caller may issue with the role."""
-    if not await ctx.allows(Operation.UPDATE, f"issue/{role}"):
-        raise PermissionDenied("permission denied: issuing with this role requires update on issue/<role>")
+async def check_allowed(ctx: HandlerContext, role: str, parameters: Mapping[str, Any] | None = None) -> None:
+    """Raise PermissionDenied unless the caller may issue with the role. parameters: those of issue/<role>."""
+    advice = "issuing with this role requires update on issue/<role>"
+    await ctx.authorize(ISSUE, {"role": role}, parameters=parameters, advice=advice)
+
+
+def _issue_parameters(ctx: HandlerContext, policy: Policy) -> dict[str, Any]:
+    """Return the parameters of the issue/<role> request that would issue the policy's certificate."""
+    subject = parse_subject(policy.subject)
+    parameters = {
+        **{name: getattr(subject, name) for name in ("common_name", "serial_number", "user_ids")},
+        **{name: getattr(policy, name) for name in ("alt_names", "ip_sans", "uri_sans", "other_sans")},
+        "ttl": int((months_after(ctx.now, policy.months) - ctx.now).total_seconds()),
+    }
+    return {name: list(value) if isinstance(value, tuple) else value for name, value in parameters.items() if value}
 
 
 async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:

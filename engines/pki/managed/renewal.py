@@ -9,6 +9,7 @@ from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.engines.pki import effects
 from holdfast.engines.pki.managed import hsm_keys, store
 from holdfast.engines.pki.managed.model import RETRY_DELAY, ManagedCertificate
 from holdfast.engines.pki.managed.policy_issuance import issue_version, new_key
@@ -30,6 +31,7 @@ async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: Periodi
                 continue
             if managed.purged is not None:
                 store.remove(view, name, managed)
+                context.audit(effects.PURGE, {"name": name})
             else:
                 await _renew(hsm, planned, context, view, name, managed)
             return True
@@ -79,3 +81,6 @@ async def _renew(
     if private:
         store.save_key(view, managed, managed.latest, private, policy.key_type)
     store.save(view, name, before, managed)
+    context.audit(effects.RENEW, {"name": name})
+    if before.role:
+        context.audit(effects.ISSUE, {"role": before.role})

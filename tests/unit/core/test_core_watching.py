@@ -237,8 +237,8 @@ async def test_no_watch_stands_on_a_permission_that_went_while_the_next_one_was_
         )
         token, access = await rig.token(both), rig.node.core.access
 
-        async def withdrawing(request: Request, *, before: Access | None) -> Access:
-            found = await access(request, before=before)
+        async def withdrawing(request: Request, **options: Any) -> Access:
+            found = await access(request, **options)
             if request.path.endswith("/a"):
                 await rig.node.ask("update", "sys/policies/acl/p", {"policy": one})
             return found

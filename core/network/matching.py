@@ -1,0 +1,59 @@
+"""Finds network rules whose path can never match a request."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+from holdfast.core.mounts.paths import Pattern
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import Mount, mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.storage.transaction import Transaction
+
+FindProblem = Callable[[Scope, str], Awaitable[str]]
+
+NO_MOUNT = "the rule's path is not in any mount or namespace, so the rule restricts nothing"
+NO_ROUTE = "the rule's path is neither a path nor an object of its mount, so the rule restricts nothing"
+
+_BUILT_IN = ("sys/", "auth/token/", "identity/", "cubbyhole/")
+
+
+async def find_problem(
+    txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
+) -> str:
+    """Return NO_MOUNT or NO_ROUTE if a rule's path matches no request at present, and otherwise ""."""
+    is_glob = path.endswith("*")
+    prefix = path[:-1] if is_glob else f"{path.removesuffix('/')}/".lstrip("/")
+    namespaces = await stored_namespaces(txn)
+    if any(namespace.startswith(scope.path + prefix) for namespace in namespaces.by_path):
+        return ""
+    target = namespaces.locate(scope.path.removesuffix("/"), prefix)
+    mounts = (await mount_table(txn, target.scope)).mounts
+    if target.path.startswith(_BUILT_IN) or any(mount.startswith(target.path) for mount in (*_BUILT_IN, *mounts)):
+        return ""
+    for mount_path, mount in mounts.items():
+        if target.path.startswith(mount_path):
+            *segments, partial = target.path.removeprefix(mount_path).split("/")
+            patterns = patterns_of(mount)
+            if not patterns or any(_can_begin(pattern, segments, partial) for pattern in patterns):
+                return ""
+            return "" if _can_name_object(patterns, segments, partial) else NO_ROUTE
+    return NO_MOUNT
+
+
+def _can_begin(pattern: Pattern, segments: Sequence[str], partial: str) -> bool:
+    """Return whether a pattern's path can begin with whole segments, followed by the beginning of another."""
+    if any(literal not in (None, segment) for literal, segment in zip(pattern.segments, segments, strict=False)):
+        return False
+    if len(segments) >= len(pattern.segments):
+        return bool(pattern.rest) or (len(segments) == len(pattern.segments) and not partial)
+    following = pattern.segments[len(segments)]
+    return following is None or following.startswith(partial)
+
+
+def _can_name_object(patterns: Sequence[Pattern], segments: Sequence[str], partial: str) -> bool:
+    """Return whether the segments can be a capture of one of the patterns (see `EffectGuard.object_paths`)."""
+    if segments and any(pattern.segments[:1] == (segments[0],) for pattern in patterns):
+        return False
+    is_one_segment = len(segments) + bool(partial) == 1
+    return any(pattern.rest or (pattern.names and is_one_segment) for pattern in patterns)

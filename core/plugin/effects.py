@@ -1,0 +1,157 @@
+"""Effects: what a request does to an object, whichever route it takes.
+
+An engine lists its effects and the routes that have them. Each effect has one canonical route, whose path is the path
+that policies and network rules name. `pipeline/effect_guard.py` applies their restrictions to the other routes.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
+
+from holdfast.core.request import Operation
+
+if TYPE_CHECKING:
+    from holdfast.core.plugin.contract import OperationSpec, PathSpec
+
+
+class Check(enum.Enum):
+    """What the caller's policies must say about the canonical route, for a request on another route."""
+
+    UNRESTRICTED = enum.auto()
+    """No rule restricts the canonical route. A grant is not needed."""
+    GRANTED = enum.auto()
+    """A rule grants the canonical route too."""
+    NOT_EXCLUDED = enum.auto()
+    """If the rule that grants this route also matches the canonical route, no more specific rule restricts the
+    canonical route. For routes that Vault has too, where policies that name each route separately must keep working."""
+
+
+@dataclass(frozen=True)
+class Via:
+    """A route that has an effect.
+
+    route: the operation and the path pattern, such as "update jose/{operation}/{name}". "update" includes create.
+    check: what the policies must say about the canonical route.
+    in_handler: the effect depends on parameters or stored state, so the handler calls `HandlerContext.authorize`.
+        Otherwise the core checks the effect before the handler runs.
+    captures: the route has the effect only if these captures have one of these values.
+    only_on: the route has the effect only when a write resolves to this operation, CREATE or UPDATE.
+    renamed: for each parameter or capture of this route, the canonical route's parameter with the same meaning.
+    """
+
+    route: str
+    check: Check = Check.UNRESTRICTED
+    in_handler: bool = False
+    captures: Mapping[str, Collection[str]] = field(default_factory=dict)
+    only_on: Operation | None = None
+    renamed: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, eq=False)
+class Effect:
+    """One thing that can be done to one kind of object.
+
+    name: "object.verb", as the audit log shows it.
+    route: the canonical route, in the form of `Via.route`.
+    also: the other routes. List the canonical route here too if it has the effect only for some requests.
+    """
+
+    name: str
+    route: str
+    also: Sequence[Via] = ()
+
+    @property
+    def operation(self) -> Operation:
+        """The operation of the canonical route."""
+        return Operation(self.route.partition(" ")[0])
+
+    def path(self, captures: Mapping[str, str]) -> str:
+        """Return the canonical path for an object, relative to the mount."""
+        return self.route.partition(" ")[2].replace("...}", "}").format_map(captures)
+
+    def routes(self) -> Sequence[Via]:
+        """Return every route that has the effect."""
+        return self.also if any(via.route == self.route for via in self.also) else (Via(self.route), *self.also)
+
+
+@dataclass(frozen=True)
+class EffectRequest:
+    """An effect on one object, as a request on the canonical route.
+
+    captures: the captures of the canonical path, which name the object.
+    parameters: the parameters that the canonical route would receive.
+    implied: parameters that the request does not send but amounts to, such as the version that a label selects. They
+        are checked only against rules that name them.
+    """
+
+    effect: Effect
+    operation: Operation
+    check: Check
+    captures: Mapping[str, str] = field(repr=False)
+    parameters: Mapping[str, Any] = field(repr=False, default_factory=dict)
+    implied: Mapping[str, Any] = field(repr=False, default_factory=dict)
+
+    @property
+    def path(self) -> str:
+        """The canonical path, relative to the mount."""
+        return self.effect.path(self.captures)
+
+
+@dataclass(frozen=True)
+class RouteEffect:
+    """An effect that an operation declares (`OperationSpec.effects`)."""
+
+    effect: Effect
+    via: Via
+
+    def request(
+        self, operation: Operation, captures: Mapping[str, str], data: Mapping[str, Any]
+    ) -> EffectRequest | None:
+        """Return what the core must check before the handler runs, or None if there is nothing to check."""
+        effect, via = self.effect, self.via
+        if via.in_handler or via.route == effect.route or via.only_on not in (None, operation):
+            return None
+        if any(captures[name] not in values for name, values in via.captures.items()):
+            return None
+        parameters = {via.renamed.get(name, name): value for name, value in data.items()}
+        parameters |= {via.renamed[name]: value for name, value in captures.items() if name in via.renamed}
+        names = {name: value for name, value in captures.items() if f"{{{name}" in effect.route}
+        return EffectRequest(effect, effect.operation, via.check, names, parameters)
+
+
+class CheckEffect(Protocol):
+    """Checks an effect against the caller's policies and the network rules."""
+
+    async def __call__(self, request: EffectRequest, /, *, audit: bool) -> str:
+        """Return why the effect is denied, or "" if it is allowed. audit: record it in the request's audit entry."""
+        ...
+
+
+def with_effects(paths: Iterable[PathSpec], effects: Iterable[Effect]) -> tuple[PathSpec, ...]:
+    """Return the paths with each operation's effects declared. Raises ValueError if an effect names a missing route."""
+    by_route: dict[str, list[RouteEffect]] = {}
+    for effect in effects:
+        for via in effect.routes():
+            by_route.setdefault(via.route, []).append(RouteEffect(effect, via))
+    declared, missing = [], set(by_route)
+    for path in paths:
+        operations: dict[Operation, OperationSpec] = {}
+        copies: dict[tuple[int, str], OperationSpec] = {}  # CREATE and UPDATE may share a declaration
+        for operation, spec in path.operations.items():
+            route = route_name(operation, path.pattern)
+            missing.discard(route)
+            copy = dataclasses.replace(spec, effects=(*spec.effects, *by_route.get(route, ())))
+            operations[operation] = copies.setdefault((id(spec), route), copy)
+        declared.append(dataclasses.replace(path, operations=operations))
+    if missing:
+        raise ValueError(f"effects name routes that the engine does not have: {', '.join(sorted(missing))}")
+    return tuple(declared)
+
+
+def route_name(operation: Operation, pattern: str) -> str:
+    """Return a route in the form of `Via.route`."""
+    return f"{Operation.UPDATE if operation is Operation.CREATE else operation} {pattern}"
