@@ -12,7 +12,8 @@ roles/<name>     the accepted accounts or instances, and the token parameters
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import dataclasses
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -22,6 +23,7 @@ import msgspec
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import check_url
+from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
@@ -39,6 +41,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -87,6 +90,15 @@ _ROLE: Mapping[str, Field] = {
     "bound_instance_groups": Texts("Instance groups. The instance must be in at least one of them.", default=None),
     "bound_labels": Texts("Labels, as KEY:VALUE. The instance must have all of them.", default=None),
 }
+_OLDER_NAMES = {
+    "project_id": "bound_projects",
+    "service_accounts": "bound_service_accounts",
+    "bound_zone": "bound_zones",
+    "bound_region": "bound_regions",
+    "bound_instance_group": "bound_instance_groups",
+}
+"""Vault's deprecated role parameters and their replacements."""
+
 _LOGIN: Mapping[str, Field] = {
     "role": Text("Name of the role to log in with.", required=True),
     "jwt": Text("JWT signed by Google or by the service account.", bytes_max=64 * 1024, required=True, secret=True),
@@ -134,6 +146,12 @@ class GcpMethod:
             *_ROLES.paths(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report roles that a write would reject."""
+        async for name, role in stored_records(view, "roles", Role):
+            for finding in revalidate(f"role/{name}", _check_role, role):
+                yield finding
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
@@ -301,6 +319,9 @@ def _check_role(role: Role) -> Sequence[str]:
         for member in ("bound_zones", "bound_regions", "bound_labels", "bound_instance_groups"):
             if getattr(role, member):
                 raise InvalidArgument(f"{member} applies only to instances: set type=gce", field=member)
+    for name in _OLDER_NAMES.values():
+        if any("*" in value and (name, value) != ("bound_service_accounts", "*") for value in getattr(role, name)):
+            raise InvalidArgument(f"{name} does not support patterns: list the exact values", field=name)
     anybody = not role.bound_service_accounts or "*" in role.bound_service_accounts
     if anybody and not role.bound_projects:
         raise InvalidArgument(
@@ -360,10 +381,26 @@ _SETTINGS = Settings(
 
 
 class _Roles(Roles[Role]):
+    def __init__(self) -> None:
+        super().__init__(Role, _ROLE, _check_role, plural="roles", finish=_finish)
+        older = {old: dataclasses.replace(_ROLE[new], deprecated=new) for old, new in _OLDER_NAMES.items()}
+        self.members = {**self.members, **older}
+
+    async def build_record(
+        self, ctx: HandlerContext, view: StorageView, before: Role | None
+    ) -> RecordWithWarnings[Role]:
+        """Build the role, accepting the deprecated names of its bindings."""
+        data = dict(ctx.data)
+        for old, new in _OLDER_NAMES.items():
+            if data[old] and data[new]:
+                raise InvalidArgument(f"{old} is the deprecated name of {new}: send only {new}", field=old)
+            data[new] = data[old] or data[new]
+        return await super().build_record(msgspec.structs.replace(ctx, data=data), view, before)
+
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
         """Return the response fields. bound_labels is an object, as in Vault."""
         labels = dict(label.split(":", 1) for label in record.bound_labels)
         return {**await super().to_response(ctx, view, record), "bound_labels": labels}
 
 
-_ROLES = _Roles(Role, _ROLE, _check_role, plural="roles", finish=_finish)
+_ROLES = _Roles()

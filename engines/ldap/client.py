@@ -130,7 +130,7 @@ def _replace_password(connection: Any, config: Config, dn: str, password: str) -
     if config.schema == "ad":
         attributes = {"unicodePwd": f'"{password}"'.encode("utf-16-le")}
     elif config.schema == "racf":
-        attribute = "racfPassword" if len(password) <= 8 else "racfPassPhrase"
+        attribute = "racfPassword" if len(password) <= 8 and config.credential_type != "phrase" else "racfPassPhrase"
         attributes = {attribute: password.encode(), "racfAttributes": b"noexpired"}
     else:
         attributes = {"userPassword": password.encode()}

@@ -53,6 +53,18 @@ _UNDELETED_ENTRIES_WARNING = (
 
 _NAME = "The name of the role. It may contain slashes."
 
+_SINCE_0_3: Mapping[str, Field] = {
+    **CONNECTION_FIELDS,
+    "ttl": Duration("The default TTL of dynamic accounts whose role has no default_ttl.", default=0),
+    "max_ttl": Duration("The maximum TTL of all dynamic accounts and check-outs.", default=0),
+    "credential_type": Text(
+        "For the racf schema: phrase always sets racfPassPhrase; password sets it only for over 8 characters.",
+        choices=("password", "phrase"),
+        default="password",
+    ),
+}
+"""The parameters of `config` that need feature level 0.3."""
+
 _CONFIG: Mapping[str, Field] = {
     "url": Text("ldaps://HOST, or ldap://HOST with starttls. Several comma-separated URLs are tried in order."),
     "binddn": Text("The DN that the engine binds as, or with upndomain its account name."),
@@ -78,7 +90,7 @@ _CONFIG: Mapping[str, Field] = {
         "By default, do not rotate the password when a static role is created, but only when it is first due.",
         default=False,
     ),
-    **CONNECTION_FIELDS,
+    **_SINCE_0_3,
 }
 _ROLE: Mapping[str, Field] = {
     "creation_ldif": Text(
@@ -171,6 +183,7 @@ class LdapEngine:
         before = await find(view, f"{CONFIG}/{ROOT}", Config)
         ctx = completed(ctx, _CONFIG, before)
         parameters = {name: value for name, value in ctx.data.items() if name in Config.__struct_fields__}
+        parameters["credential_type"] = parameters["credential_type"] or "password"
         parameters |= await connection_settings(view, ctx.data, before)
         same_login = before is not None and (before.url, before.binddn) == (ctx.data["url"], ctx.data["binddn"])
         password = ctx.data["bindpass"] or (before.password if before is not None and same_login else "")
@@ -188,7 +201,7 @@ class LdapEngine:
             config = msgspec.structs.replace(config, next_password=before.next_password)
         config.check()
         trust_of(config.certificate, "certificate")
-        await check_feature_level(view, config, CONNECTION_FIELDS)
+        await check_feature_level(view, config, _SINCE_0_3)
         save(view, f"{CONFIG}/{ROOT}", config)
         return Response()
 
@@ -245,14 +258,11 @@ class LdapEngine:
             await self._threads(_create_account, self._directory, config, creation, rollback, context.until)
 
         removal = [msgspec.to_builtins(step) for step in steps(role.deletion_ldif, "deletion_ldif", ctx.now)]
+        ttl_s, max_ttl_s = config.lease_ttls(role.default_ttl, role.max_ttl)
         dns = [step.dn for step in steps(role.creation_ldif, "creation_ldif", ctx.now) if step.how == "add"]
         return Response(
             data={"username": name, "password": password, "distinguished_names": dns},
-            lease=NewLease(
-                ttl_s=min(role.default_ttl, role.max_ttl or role.default_ttl),
-                max_ttl_s=role.max_ttl,
-                private={"steps": removal},
-            ),
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"steps": removal}),
             act=Act(do=make),
         )
 
@@ -263,7 +273,7 @@ class LdapEngine:
         role = await find(view, f"{ROLES}/{context.path.removeprefix('creds/')}", Role)
         if role is None:
             raise RenewalRejected("the lease cannot be renewed because its role has been deleted")
-        return limit_renewal(context, role.default_ttl, role.max_ttl)
+        return limit_renewal(context, *(await load_config(view)).lease_ttls(role.default_ttl, role.max_ttl))
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete a dynamic account, or check in a library account."""

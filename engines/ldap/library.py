@@ -217,10 +217,10 @@ class Libraries(Folder[Library]):
         async def forget(view: StorageView) -> None:
             view.delete(path)
 
-        ttl_s = min(ctx.data["ttl"] or library.ttl, library.ttl)
+        ttl_s, max_ttl_s = config.lease_ttls(min(ctx.data["ttl"] or library.ttl, library.ttl), library.max_ttl)
         return Response(
             data={"service_account_name": account, "password": password},
-            lease=NewLease(ttl_s=ttl_s, max_ttl_s=library.max_ttl, private={"account": account, "lent": checkout.id}),
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"account": account, "lent": checkout.id}),
             act=Act(do=do, record=record, forget=forget),
         )
 
@@ -272,7 +272,7 @@ class Libraries(Folder[Library]):
             raise RenewalRejected(
                 "the lease cannot be renewed because its account has been checked in: check out again"
             )
-        return limit_renewal(context, library.ttl, library.max_ttl)
+        return limit_renewal(context, *(await load_config(view)).lease_ttls(library.ttl, library.max_ttl))
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Check in the lease's account, unless it has already been checked in."""

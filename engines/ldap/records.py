@@ -51,6 +51,9 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
     length: int = 0
     skip_static_role_import_rotation: bool = False
     next_password: str = ""
+    ttl: int = 0
+    max_ttl: int = 0
+    credential_type: str = "password"
 
     def __repr__(self) -> str:
         return "<Config>"
@@ -59,6 +62,12 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
     def passwords(self) -> tuple[str, ...]:
         """The passwords to try when binding: the current one and, during a rotation, the pending one."""
         return (self.password, self.next_password) if self.next_password else (self.password,)
+
+    def lease_ttls(self, ttl_s: int, max_ttl_s: int) -> tuple[int, int]:
+        """Return a role's or library's TTL and maximum TTL under the configured default and limit; 0 means unset."""
+        max_ttl_s = min(filter(None, (max_ttl_s, self.max_ttl)), default=0)
+        ttl_s = ttl_s or self.ttl
+        return min(ttl_s, max_ttl_s or ttl_s), max_ttl_s
 
     @property
     def bind_name(self) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import ldap3
 import pytest
@@ -10,7 +11,8 @@ from support.ldap_samples import CREATION, DELETION
 from support.mounted_rig import MountedRig
 from support.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 
-from holdfast.engines.ldap import LdapEngine
+from holdfast.engines.ldap import LdapEngine, client
+from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 
 PEOPLE = f"ou=people,{BASE}"
@@ -288,3 +290,20 @@ async def test_bindpass_is_sent_as_typed(directory: Slapd) -> None:
     dn, rig = add_account(directory, "squared", "m\u00b2"), await started(directory)
     await rig.ask("update", "ldap/config", config(directory, binddn=dn, bindpass="m\u00b2"))
     await rig.ask("update", "ldap/rotate-root")
+
+
+async def test_the_configured_ttls_apply_to_accounts_and_check_outs(directory: Slapd) -> None:
+    rig, _ = await started(directory, web={**ROLE, "default_ttl": 0}), add_account(directory, "limited")
+    await rig.ask("update", "ldap/config", {"ttl": "5m", "max_ttl": "10m"})
+    await rig.ask("update", "ldap/library/team", {"service_account_names": "limited"})
+    leases = await rig.whole("read", "ldap/creds/web"), await rig.whole("update", "ldap/library/team/check-out")
+    assert [lease.lease_duration_s for lease in leases] == [300, 600]
+    await rig.ask("update", "ldap/config", {"max_ttl": "4m"})
+    assert all([230 < await renew(rig, lease.lease_id) <= 240 for lease in leases])
+
+
+@pytest.mark.parametrize(("credential_type", "attribute"), [("password", "racfPassword"), ("phrase", "racfPassPhrase")])
+def test_credential_type_selects_the_racf_attribute(credential_type: str, attribute: str) -> None:
+    connection, settings = mock.Mock(), Config(url="", binddn="", schema="racf", credential_type=credential_type)
+    client._replace_password(connection, settings, "racfid=a", "short")
+    assert attribute in connection.modify.call_args.args[1]

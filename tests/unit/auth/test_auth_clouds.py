@@ -251,6 +251,8 @@ async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(cloud: 
         {"type": "iam", "bound_service_accounts": ACCOUNT, "bound_zones": "a"},
         {"type": "iam", "bound_service_accounts": "*"},
         {"type": "gce", "bound_service_accounts": "*"},
+        {"type": "gce", "bound_projects": "shop", "bound_zones": "europe-*"},
+        {"type": "iam", "bound_service_accounts": "*@shop.iam.gserviceaccount.com"},
         {"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"},
     ],
 )
@@ -259,10 +261,18 @@ async def test_a_role_of_google_that_cannot_work_is_refused(cloud: Cloud, role: 
         await gcp(cloud, **role)
 
 
-@pytest.mark.parametrize("member", ["bound_zone", "bound_instance_group", "project_id"])
-async def test_a_binding_of_vaults_that_is_not_known_is_not_left_out(cloud: Cloud, member: str) -> None:
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("bound_zone", "bound_zones"),
+        ("bound_instance_group", "bound_instance_groups"),
+        ("project_id", "bound_projects"),
+    ],
+)
+async def test_a_binding_is_enforced_under_its_deprecated_name(cloud: Cloud, old: str, new: str) -> None:
     node = await gcp(cloud, type="gce", bound_projects="shop")
-    role = {"type": "gce", "bound_projects": "shop", member: "x"}
-    with pytest.raises(InvalidArgument) as refused:
-        await node.ask("update", "auth/gcp/role/other", role, lenient=True)
-    assert refused.value.field == member
+    await node.ask("update", "auth/gcp/role/web", {old: "x"})
+    assert (await node.ask("read", "auth/gcp/role/web"))[new] == ["x"]
+    await refused(node, "gcp", instance(node))
+    with pytest.raises(InvalidArgument, match="deprecated name"):
+        await node.ask("update", "auth/gcp/role/web", {old: "x", new: "y"})
