@@ -160,8 +160,8 @@ def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]
     if len(entries) != 1:
         raise NothingDone(
             FailedPrecondition(
-                "the directory does not have exactly one account with this name: check userdn and userattr, or"
-                " send its dn"
+                "the directory does not have exactly one account with this name: check the name, userdn and"
+                " userattr, or give a static role its dn"
             )
         )
     return str(entries[0])
