@@ -131,7 +131,7 @@ class NewLease(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Act(Redacted, frozen=True, kw_only=True):
-    """An external side effect, run at most once by the leader after its intent is committed (`plugin/acting.py`).
+    """An external side effect, run at most once by the leader after its intent is committed (`plugin/side_effects.py`).
 
     do: performs the side effect. It receives an `ActContext`, raises on failure, and may return extra response fields.
     record: stores the result in the engine's view. May be called more than once.

@@ -43,7 +43,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     problem: the error class of the last failure.
     force: remove the lease even if the engine fails.
     acting_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can take
-        effect (see `plugin/acting.py`). Until it is confirmed, the lease has a short provisional TTL.
+        effect (see `plugin/side_effects.py`). Until it is confirmed, the lease has a short provisional TTL.
     """
 
     id: str

@@ -29,7 +29,7 @@ from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import NewLease
-from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S
+from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Login, Response

@@ -1,4 +1,4 @@
-"""Runs a request's external side effect between two writes: its intent and its result (see `plugin/acting.py`).
+"""Runs a request's external side effect between two writes: its intent and its result (see `plugin/side_effects.py`).
 
 Any step may be interrupted. The intent's lease then expires, and its revocation undoes the side effect.
 """
@@ -26,7 +26,7 @@ from holdfast.core.pipeline.call import Admitted, Call, Intent
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.plugin.acting import ACT_S, ActContext, NothingDone
+from holdfast.core.plugin.side_effects import ACT_S, ActContext, NothingDone
 from holdfast.core.request import Act, Response
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Overloaded, Unavailable
 from holdfast.storage.transaction import Transaction

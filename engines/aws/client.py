@@ -21,7 +21,7 @@ import msgspec
 
 from holdfast.common.aws_regions import iam_region
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
 

@@ -26,13 +26,13 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import ACT_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.aws.client import AwsClient, StsRequest
 from holdfast.engines.aws.records import (

@@ -13,10 +13,10 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
-from holdfast.core.plugin.acting import ACT_S, LATE_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.helpers.due_index import due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import ACT_S, LATE_S, ActContext, Deadline, Threads
 from holdfast.engines.aws.client import AccessKey, AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, RootConfig
 from holdfast.proto.errors import FailedPrecondition

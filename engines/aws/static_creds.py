@@ -23,10 +23,10 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.acting import ActContext, Deadline, Threads
 from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.side_effects import ActContext, Deadline, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole

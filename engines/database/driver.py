@@ -9,7 +9,7 @@ from typing import NamedTuple, Protocol
 
 import structlog
 
-from holdfast.core.plugin.acting import Deadline
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 USERNAME, PASSWORD = "{{username}}", "{{password}}"

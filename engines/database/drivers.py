@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from importlib import import_module
 from weakref import WeakValueDictionary
 
-from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.driver import Driver, Revocation, Target
 from holdfast.engines.database.records import SCRAM, Config
 from holdfast.engines.database.statements import render_statements

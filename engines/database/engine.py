@@ -28,13 +28,13 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import ACT_S, ActContext, Deadline, NothingDone
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.due_index import do_first_due
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
 from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed

@@ -8,7 +8,7 @@ from typing import Any
 
 import pymysql
 
-from holdfast.core.plugin.acting import Deadline, NothingDone, Threads
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database import mysql_lockout as lockout
 from holdfast.engines.database.driver import Revocation, Target, report_open_sessions
 from holdfast.engines.database.mysql_connections import connect, error_number, parse_dsn

@@ -12,7 +12,7 @@ import pymysql
 from pymysql.constants import CLIENT, CR
 
 from holdfast.common.tls import client_context, tls_reason
-from holdfast.core.plugin.acting import ACT_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import ACT_S, Deadline, NothingDone
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable

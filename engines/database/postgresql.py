@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 
 from psycopg import errors, pq
 
-from holdfast.core.plugin.acting import Deadline, NothingDone
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import postgresql_lockout as lockout
 from holdfast.engines.database.driver import Revocation, Target, report_open_sessions
 from holdfast.engines.database.postgresql_connections import ConnectionPool, parse_url

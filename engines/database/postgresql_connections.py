@@ -13,7 +13,7 @@ import psycopg
 from psycopg import conninfo, errors, pq
 
 from holdfast.common.memory_file import memory_file
-from holdfast.core.plugin.acting import Deadline, NothingDone
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.driver import PASSWORD
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.passwords import new_password

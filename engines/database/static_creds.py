@@ -22,10 +22,10 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.helpers.credentials import schedule, static_roles
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.database.drivers import Connections, check_allowed
 from holdfast.engines.database.passwords import new_password

@@ -28,10 +28,10 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import LATE_S, ActContext, Deadline, NothingDone, Threads, in_order
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, NothingDone, Threads, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer

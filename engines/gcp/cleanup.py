@@ -9,11 +9,11 @@ from __future__ import annotations
 from functools import partial
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.acting import ACT_S, Deadline, Threads, attempt_all
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.side_effects import ACT_S, Deadline, Threads, attempt_all
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
 from holdfast.engines.gcp.records import (

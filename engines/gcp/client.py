@@ -17,8 +17,8 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
 from holdfast.core.plugin.helpers.http_json import JsonResponse, RequestRejected, Server, quoted
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.keys import Credentials, certificate_fingerprint, grant, project_of
 from holdfast.proto.errors import FailedPrecondition, Unavailable

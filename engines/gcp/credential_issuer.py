@@ -9,9 +9,9 @@ from datetime import timedelta
 from typing import Any
 
 from holdfast.core.plugin import Act, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
-from holdfast.core.plugin.acting import ActContext, Deadline, Threads
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.side_effects import ActContext, Deadline, Threads
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import GoogleClient
 from holdfast.engines.gcp.keys import (

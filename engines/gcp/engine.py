@@ -25,7 +25,6 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import LATE_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.due_index import do_first_due
@@ -33,6 +32,7 @@ from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, Threads
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ApiContext, GoogleClient

@@ -12,8 +12,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kv.rotators import DATABASES, Rotator
 from holdfast.proto.errors import FailedPrecondition
 

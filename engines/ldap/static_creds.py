@@ -17,9 +17,9 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.acting import Deadline, Threads
 from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import Deadline, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.records import (

@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin.acting import Deadline, in_order
 from holdfast.core.plugin.helpers.http_json import Server, quoted
+from holdfast.core.plugin.side_effects import Deadline, in_order
 from holdfast.proto.errors import FailedPrecondition
 
 _ADMINISTRATOR = "administrator"

@@ -12,7 +12,6 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.acting import Act, ActContext
 from holdfast.core.plugin.helpers.crypto.hsm import (
     ID_BYTES,
     LEFTOVER,
@@ -25,6 +24,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import Act, ActContext
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import TYPES, Family, KeyType, public_key_bytes, to_import_format
 from holdfast.engines.transit.keyring import Key, Version

@@ -25,7 +25,7 @@ from support.slapd import BASE, MANAGER, PASSWORDS, slapd
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S
+from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 

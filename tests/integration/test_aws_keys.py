@@ -11,7 +11,7 @@ from support.interrupted import nothing_is_left
 from support.moto_server import REGION, MotoServer, moto_server
 from support.mounted_rig import MountedRig
 
-from holdfast.core.plugin.acting import LATE_S
+from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws import client as cloud
 from holdfast.proto.errors import FailedPrecondition, Unavailable

@@ -13,7 +13,7 @@ from support.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server
 from support.rotation_rig import RotationRig
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.acting import LATE_S
+from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound, Unavailable
 

@@ -15,7 +15,7 @@ from holdfast.client import errors
 from holdfast.client.local import LocalNode
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.acting import ACT_S, CONFIRMED_S
+from holdfast.core.plugin.side_effects import ACT_S, CONFIRMED_S
 
 UNDONE_S = CONFIRMED_S + GRACE_S + 2 * SLOT_S + 60
 """Within what time of the request a user is gone whose node was killed: the last part is for elections, and for a

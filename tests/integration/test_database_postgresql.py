@@ -11,7 +11,7 @@ from support.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
 from support.rotation_rig import RotationRig
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.acting import LATE_S
+from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 

@@ -6,9 +6,9 @@ import msgspec
 from support.crashing_consensus import Crash
 
 from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
-from holdfast.core.plugin.acting import NothingDone
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import FailedPrecondition
 
 

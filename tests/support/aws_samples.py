@@ -5,8 +5,8 @@ from collections.abc import Collection, Mapping
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws.client import AccessKey, AwsClient, StsRequest
 from holdfast.engines.aws.records import Role, RootConfig

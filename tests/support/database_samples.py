@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.driver import Revocation, Target
 from holdfast.engines.database.drivers import Connections

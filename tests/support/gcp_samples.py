@@ -9,8 +9,8 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.gcp.bindings import Bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient

@@ -20,7 +20,7 @@ from holdfast.core.leases.times import SLOT_S
 from holdfast.core.pipeline import side_effects as acting
 from holdfast.core.pipeline.deadline import TIMEOUT_S_MAX
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S, Deadline
+from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S, Deadline
 from holdfast.proto.errors import HoldfastError, Unavailable
 
 STEPS_MAX = 30

@@ -1,7 +1,7 @@
 """The sample requests of the Kubernetes engine, for the conformance kit, with a cluster that is a set."""
 
-from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.engines.kubernetes.client import Account, Config, KubernetesClient
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from holdfast.core.plugin import Caller
-from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.ldif import Step

@@ -1,7 +1,7 @@
 """The sample requests of the RabbitMQ engine, for the conformance kit, with a broker that is a set."""
 
-from holdfast.core.plugin.acting import Deadline, NothingDone
 from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.rabbitmq import RabbitmqEngine
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound

@@ -28,9 +28,9 @@ from holdfast.cluster.seal.providers.azurekeyvault import AzureKeyVaultProvider
 from holdfast.cluster.seal.providers.contract import Binding
 from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials
 from holdfast.cluster.seal.providers.transit import TransitProvider
-from holdfast.core.plugin.acting import NothingDone
 from holdfast.core.plugin.helpers import http_json as web
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
+from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.server.snapshots import s3
 from holdfast.server.snapshots.snapshot_config import S3Settings
 

@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import structlog
 
-from holdfast.core.plugin.acting import NothingDone
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import Fatal, HoldfastError
 
 DUE, SLOT_S = "due", 10

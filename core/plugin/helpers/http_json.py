@@ -16,7 +16,7 @@ from typing import Any
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
-from holdfast.core.plugin.acting import Deadline, NothingDone
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 LOOPBACK = ("127.0.0.1", "::1", "localhost")

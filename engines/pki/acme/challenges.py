@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Act, StorageView
-from holdfast.core.plugin.acting import ACT_S, ActContext
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import ACT_S, ActContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import accounts, nonces, orders, store

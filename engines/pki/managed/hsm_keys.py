@@ -11,7 +11,6 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.acting import Act, ActContext
 from holdfast.core.plugin.helpers.crypto import remote_keys
 from holdfast.core.plugin.helpers.crypto.hsm import (
     ID_BYTES,
@@ -25,6 +24,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.helpers.soft_delete import rules
+from holdfast.core.plugin.side_effects import Act, ActContext
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.fields import version_to_response

@@ -15,7 +15,7 @@ from holdfast.core.leases import store
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.acting import CONFIRMED_S, LATE_S
+from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 

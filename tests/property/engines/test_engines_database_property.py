@@ -11,7 +11,7 @@ from support.database_rig import DatabaseRig
 from support.database_samples import FakeDriver
 from support.examples import examples
 
-from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, HoldfastError

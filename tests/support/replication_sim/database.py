@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from support.replication_sim.environment import CLUSTER_NAME
 
-from holdfast.core.plugin.acting import Deadline
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.driver import Target
 
 PLUGIN = "postgresql-database-plugin"

@@ -17,10 +17,10 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
-from holdfast.core.plugin.acting import ActContext
 from holdfast.core.plugin.conformance import Conformance, NotConforming, Sample
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import ActContext
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 SAMPLES = [Sample("read", "keys/a"), Sample("read", "keys/a"), Sample("read", "keys/b")]

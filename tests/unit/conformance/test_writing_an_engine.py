@@ -67,7 +67,7 @@ async def test_the_engine_of_the_document_is_loaded_and_serves(visitors: types.M
 
 
 def test_the_act_of_the_document_is_undone_whatever_becomes_of_it() -> None:
-    scope = {**vars(plugin), **vars(plugin.acting), "LeaseContext": plugin.leasing.LeaseContext}
+    scope = {**vars(plugin), **vars(plugin.side_effects), "LeaseContext": plugin.leasing.LeaseContext}
     exec(ACTING, scope)
 
     class Engine:

@@ -13,7 +13,7 @@ from support.lease_rig import LeaseRig
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.pipeline import side_effects as acting
 from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
-from holdfast.core.plugin.acting import LATE_S, NothingDone
+from holdfast.core.plugin.side_effects import LATE_S, NothingDone
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
 
 

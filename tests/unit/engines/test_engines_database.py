@@ -10,9 +10,9 @@ import pytest
 from support.database_rig import DatabaseRig
 from support.database_samples import FakeDriver
 
-from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.conformance.trial import Randomness
 from holdfast.core.plugin.helpers.credentials import schedule, usernames
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.driver import Target, redact_url
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.postgresql import PostgresDriver

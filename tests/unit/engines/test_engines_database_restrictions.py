@@ -11,7 +11,7 @@ from support.database_samples import FakeDriver
 from support.mounted_rig import MountedRig
 from support.rabbitmq_samples import FakeBroker
 
-from holdfast.core.plugin.acting import Deadline
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.records import Config
 from holdfast.engines.database.statements import decode_statements, find_account_hosts

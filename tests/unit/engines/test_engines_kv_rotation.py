@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.rotation_rig import RotationRig
 
-from holdfast.core.plugin.acting import Deadline
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 

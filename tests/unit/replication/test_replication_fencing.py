@@ -16,8 +16,8 @@ from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal import key_policy
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.acting import ACT_S
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import ACT_S
 from holdfast.proto.errors import Unavailable
 from holdfast.storage.decoding import encode_after_format
 from holdfast.storage.transaction import Transaction

@@ -13,12 +13,12 @@ from typing import Any, Generic, Protocol, Self, TypeVar
 import msgspec
 import structlog
 
-from holdfast.core.plugin.acting import ACT_S, CONFIRMED_S, LATE_S, ActContext, Deadline, NothingDone
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import ACT_S, CONFIRMED_S, LATE_S, ActContext, Deadline, NothingDone
 from holdfast.core.request import Act, Response
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
 

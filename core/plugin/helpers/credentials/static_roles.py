@@ -9,12 +9,12 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin.acting import Deadline
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.rotation import Rotation
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.core.request import Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 

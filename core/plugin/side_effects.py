@@ -1,0 +1,128 @@
+"""External side effects ("acts"): how a request changes a system outside the transaction, such as a database's users.
+
+A handler may run more than once, so it must not change external systems. Instead it stores its intent and returns
+`Response(act=Act(...))`. The leader then runs these steps once:
+
+1. It commits the intent: the handler's writes and the requested lease. That lease expires within CONFIRMED_S, and its
+revocation calls the engine's `revoke`, whether or not the side effect ran.
+2. It calls `Act.do`, with a deadline that counts from the intent.
+3. In one write, `Act.record` stores the result and the lease gets its real TTL. Then the client gets the response.
+
+After a crash at any point, everything that was created therefore has a lease. Put the external object's name in
+`NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is stored in the engine's records,
+where its periodic task finds and completes it; such a side effect must be idempotent.
+
+*Late side effects.* A node that was suspended during a side effect resumes it later, possibly after another node has
+undone it. A side effect must therefore not take effect later than LATE_S after its intent: it checks its `Deadline`
+before each step, and sets a timeout in the external system. An unconfirmed lease is revoked a second time after LATE_S.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, TypeVar
+
+from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.request import Act
+from holdfast.proto.errors import HoldfastError
+
+__all__ = [
+    "ACT_S",
+    "CONFIRMED_S",
+    "LATE_S",
+    "Act",
+    "ActContext",
+    "Deadline",
+    "NothingDone",
+    "Threads",
+    "attempt_all",
+    "in_order",
+]
+
+T = TypeVar("T")
+
+ACT_S = 15.0
+"""The timeout of a side effect, in seconds."""
+
+CONFIRMED_S = 30
+"""The provisional TTL of a lease whose side effect is not confirmed, in seconds."""
+
+LATE_S = 60
+"""The latest time after its intent at which a side effect may take effect, in seconds: ACT_S, the same again for the
+external system to drop a silent node, and a margin for clock skew.
+"""
+
+
+@dataclass(frozen=True)
+class ActContext:
+    """The argument of `Act.do`.
+
+    until: the deadline. Check it immediately before each external call.
+    lease_ends: when the response's lease expires unless it is renewed.
+    """
+
+    until: Deadline
+    lease_ends: datetime | None = None
+
+
+class NothingDone(Exception):
+    """Raised by a side effect that certainly changed nothing, for example because it could not connect.
+
+    The lease is deleted without calling `revoke`, and `Act.forget` is called. error: the error for the client.
+    """
+
+    def __init__(self, error: HoldfastError) -> None:
+        super().__init__(error.reason)
+        self.error = error
+
+
+def in_order(*steps: Callable[[], object]) -> None:
+    """Run the steps of a side effect. NothingDone propagates only from the first step; later it becomes its plain
+    error.
+    """
+    for number, step in enumerate(steps):
+        try:
+            step()
+        except NothingDone as nothing:
+            if number:
+                raise nothing.error from None
+            raise
+
+
+def attempt_all(steps: Iterable[Callable[[], object]]) -> None:
+    """Run every step of a revocation, even after a step has failed, and then raise the first error."""
+    errors = []
+    for step in steps:
+        try:
+            step()
+        except NothingDone as nothing:
+            errors.append(nothing.error)
+        except HoldfastError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+
+
+class Threads:
+    """A thread pool for the calls of a blocking library. name: the thread name prefix.
+
+    A call continues if its caller is cancelled, so it must enforce its own deadline.
+    """
+
+    def __init__(self, name: str, threads_max: int = 32) -> None:
+        self._pool = ThreadPoolExecutor(threads_max, name)
+
+    async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
+        """Run a function in the pool and return its result."""
+        return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
+
+    async def undo(self, function: Callable[..., T], /, *args: Any) -> T:
+        """Run a function that undoes a side effect at revocation. It receives a deadline as its last argument."""
+        try:
+            return await self(function, *args, Deadline(ACT_S))
+        except NothingDone as nothing:
+            raise nothing.error from None
