@@ -77,9 +77,11 @@ _BLOCKING_USERS = f"""SELECT usename FROM pg_stat_activity JOIN ({_ROLE_WRITERS}
   JOIN pg_roles ON rolname = usename
   WHERE NOT (rolsuper OR rolcreaterole)"""
 
-_BLOCKING_PREPARED = f"""SELECT gid, owner, database FROM pg_prepared_xacts JOIN pg_roles ON rolname = owner
-  WHERE NOT (rolsuper OR rolcreaterole) AND transaction::text IN (
+_BLOCKING_PREPARED = f"""SELECT gid, owner, database, ARRAY(
+    SELECT rolname::text FROM pg_roles WHERE NOT (rolsuper OR rolcreaterole) AND pg_has_role(oid, owner, 'MEMBER'))
+  FROM pg_prepared_xacts WHERE transaction::text IN (
     SELECT own.transactionid::text FROM pg_locks own JOIN ({_ROLE_WRITERS}) writer USING (virtualtransaction))"""
+"""Lists the prepared transactions that change a role, with the unprivileged users that can act as their owner."""
 
 
 def begin(lock_timeout_ms: int) -> str:
@@ -143,8 +145,8 @@ async def unblock_password_change(connection: Any, target: Target, statements: s
 
 async def _roll_back_prepared(connection: Any, target: Target, text: str, until: Deadline) -> None:
     """Roll back the prepared transactions that change a role and belong to a user whose name occurs in `text`."""
-    for transaction, owner, database in await select(connection, _BLOCKING_PREPARED):
-        if owner not in text:
+    for transaction, owner, database, users in await select(connection, _BLOCKING_PREPARED):
+        if not any(user in text for user in users):
             continue
         with contextlib.suppress(errors.Error, NothingDone):  # the caller reports that it is still blocked
             async with await connect(target, until, dbname=database) as other:

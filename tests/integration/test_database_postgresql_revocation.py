@@ -65,6 +65,7 @@ async def configure(rig: DatabaseRig, **parameters: object) -> None:
         "SELECT pg_advisory_lock(7453060912846211)",
         CHANGE_OWN_PASSWORD,
         f"{CHANGE_OWN_PASSWORD}; PREPARE TRANSACTION 'blocker'",
+        f"{CHANGE_OWN_PASSWORD}; SET ROLE readers; PREPARE TRANSACTION 'of a group'",
         "BEGIN; ALTER ROLE CURRENT_USER SET work_mem = '1MB'",
         "BEGIN; GRANT SELECT ON things TO readers",
         "CREATE TEMPORARY TABLE scratch (n int)",
