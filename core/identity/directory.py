@@ -22,12 +22,13 @@ from __future__ import annotations
 
 import hashlib
 import string
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from typing import TypeVar
 from uuid import UUID
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.proto.errors import AlreadyExists, Corruption
 
@@ -82,6 +83,14 @@ class Directory:
             (name, lower, *sorted(text.decode(errors="surrogatepass") for text in indexed if text))
         )
         return [spelling for spelling in candidates if await self.entity_of_alias(accessor, spelling) is not None]
+
+    async def entities_without_case_index(self) -> AsyncIterator[str]:
+        """Yield the IDs of entities with an alias that only its exact spelling finds (see `spellings_of_alias`)."""
+        async for id_, entity in stored_records(self._view, "entity", Entity):
+            for path in filter(None, map(_case_path, entity.aliases)):
+                if await self._view.get(path) is None:
+                    yield id_
+                    break
 
     async def entity_of_alias_id(self, id_: str) -> Entity | None:
         """Return the entity that has the alias with this ID, or None."""

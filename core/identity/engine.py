@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 
 from holdfast.core.identity import entities, fields, groups
 from holdfast.core.identity.aliases import alias_paths
@@ -14,6 +14,7 @@ from holdfast.core.identity.oidc.provider import ProviderPaths
 from holdfast.core.identity.oidc.settings import settings_paths
 from holdfast.core.identity.oidc.tokens import token_paths
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import InvalidArgument
 
@@ -60,6 +61,17 @@ class IdentityEngine:
                 "Looks up a group by ID, name or alias.",
             ),
         )
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report aliases from earlier releases that a login in another letter case would not find."""
+        ids = [id_ async for id_ in directory(view).entities_without_case_index()]
+        if ids:  # one finding, because there may be thousands
+            yield Finding(
+                f"entity/id/{min(ids)}",
+                f"an earlier release stored an alias with upper-case letters for this entity ({len(ids)} in all), so a"
+                " login in another letter case would get a new entity, without this one's MFA or disabled state",
+                "write each entity once, without changes: `holdfast write -f identity/entity/id/ID`",
+            )
 
 
 async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:

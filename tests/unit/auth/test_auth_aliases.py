@@ -226,7 +226,11 @@ async def test_an_alias_from_an_earlier_release_restricts_other_spellings_once_i
         earlier_release.setattr(directory, "_case_path", lambda _: "")
         first, second = [await person.login(name) for name in person.spellings]
     assert first["entity_id"] != second["entity_id"]
+    (finding,) = (await person.node.ask("read", "sys/diagnostics", {"prefix": "identity/"}))["findings"]
+    assert "2 in all" in finding["problem"]
     await person.update_entity(first)
+    (finding,) = (await person.node.ask("read", "sys/diagnostics", {"prefix": "identity/"}))["findings"]
+    assert finding["path"] == f"identity/entity/id/{second['entity_id']}"
     assert (await person.login("web.example.com"))["entity_id"] == first["entity_id"]
     assert (await person.login(person.spellings[1]))["entity_id"] == second["entity_id"], "entities are not merged"
     await person.update_entity(first, disabled=True)
