@@ -208,7 +208,9 @@ async def _look_up_user(ctx: HandlerContext, view: StorageView, name: str) -> Pe
 
 async def _login_of(view: StorageView, config: Config, name: str, groups: tuple[str, ...]) -> Login:
     policies = {*config.params.token_policies, *await policies_of(view, groups)}
-    login = config.params.login(name, display_name=name, metadata={"user": name, "realm": config.realm})
+    login = config.params.login(
+        name, display_name=name, metadata={"user": name, "realm": config.realm}, case_insensitive=True
+    )
     presented = groups if config.add_group_aliases else None
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=presented)
 

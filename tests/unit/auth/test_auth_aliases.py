@@ -208,7 +208,7 @@ async def create_entity(node: CoreNode, alias: str) -> str:
     return entity_id
 
 
-@pytest.mark.parametrize("setup", [by_userpass, by_radius, by_github])
+@pytest.mark.parametrize("setup", [by_userpass, by_radius, by_github, by_kerberos])
 async def test_an_alias_that_an_operator_created_in_another_case_is_used_and_not_renamed(
     setup: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
