@@ -224,7 +224,12 @@ def _write_response(response: dict[str, Any]) -> None:
 
 
 @click.command()
-@click.option("--config", type=click.Path(dir_okay=False, path_type=Path), required=True, help="A node.yaml.")
+@click.option(
+    "--config",
+    type=click.Path(dir_okay=False, path_type=Path),
+    required=True,
+    help="The node's configuration, node.yaml.",
+)
 def main(config: Path) -> None:
     """Run one node's consensus layer. For benchmarks only."""
     harden()

@@ -199,7 +199,7 @@ class RocksStore:
         building = target.with_name(target.name + ".building")
         try:
             if target.exists():
-                raise FileExistsError(f"{target} exists")
+                raise FileExistsError(f"the checkpoint directory {target} already exists")
             shutil.rmtree(building, ignore_errors=True)  # left by an interrupted attempt
             Checkpoint(self._database).create_checkpoint(str(building))
             folder.write_mark(building)

@@ -12,7 +12,7 @@ from holdfast.proto.errors import InvalidArgument
 
 
 def _one_of(what: str) -> Texts:
-    return Texts(f"Accepted {what}.", default=None)
+    return Texts(f"Allow login only for these {what}.", default=None)
 
 
 ROLE: Mapping[str, Field] = {

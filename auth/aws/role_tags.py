@@ -192,7 +192,7 @@ def _requested_tag(ctx: HandlerContext) -> str:
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
     entries = [await find(view, f"denied/{name}", Denied) async for name in scan(view, "denied")]
     if not entries:
-        raise NotFound("the deny list is empty")
+        raise NotFound("the role tag deny list is empty")
     return Response(data={"keys": sorted(denied.tag for denied in entries if denied is not None)})
 
 

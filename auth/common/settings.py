@@ -53,7 +53,7 @@ class Settings(Generic[T]):
 
     def spec(self) -> PathSpec:
         """Return the configuration's path."""
-        help_, members = "Replace the configuration.", self._members
+        help_, members = "Replace the auth method's configuration.", self._members
         if self._stays is not None:
             help_, members = (
                 "Create or update the configuration. Omitted parameters keep their values.",
@@ -64,7 +64,7 @@ class Settings(Generic[T]):
             Operation.UPDATE: OperationSpec(self._write, help_, members, asks_outside=self._asks_outside),
         }
         if self._deletes:
-            operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the configuration.")
+            operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the auth method's configuration.")
         return PathSpec(self._path, operations, self._help)
 
     async def find(self, view: StorageView) -> T | None:

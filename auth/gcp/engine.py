@@ -58,7 +58,10 @@ _CONFIG: Mapping[str, Field] = {
     "custom_endpoint": Object(
         "Google API endpoints. api serves the signing keys, such as https://www.googleapis.com. compute is"
         " the Compute Engine API, such as https://compute.googleapis.com.",
-        members={"api": Text("Base URL of the endpoint.", required=True), "compute": Text("Base URL of the endpoint.")},
+        members={
+            "api": Text("Base URL that replaces the Google API's default endpoint.", required=True),
+            "compute": Text("Base URL that replaces the Google API's default endpoint."),
+        },
         required=True,
     ),
     "credentials": JsonText(

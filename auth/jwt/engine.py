@@ -106,7 +106,7 @@ ROLE: Mapping[str, Field] = {
     "groups_claim": Text("Claim that lists the user's groups, which become group aliases.", default=None),
     "claim_mappings": Object(
         "Claims to copy into token metadata: a map from claim name or JSON pointer to metadata key.",
-        values=Text("Metadata key."),
+        values=Text("Metadata key that receives the claim's value."),
     ),
     "clock_skew_leeway": Duration("Allowed clock skew. 0 means 60 seconds."),
     "expiration_leeway": Duration("Validity of a JWT that has no exp claim. 0 means 150 seconds."),

@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 def listing(handler: Handler) -> dict[Operation, OperationSpec]:
     """Return the operations of a list path."""
-    return {Operation.LIST: OperationSpec(handler, "List the keys.", PAGING)}
+    return {Operation.LIST: OperationSpec(handler, "List the IDs or names, with a summary of each.", PAGING)}
 
 
 async def by_id(

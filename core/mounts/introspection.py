@@ -54,7 +54,7 @@ class Introspection:
             PathSpec(
                 "help/{path...}",
                 {Operation.READ: OperationSpec(self._help, "Read the description and parameters of a path.")},
-                "Help for a path.",
+                "Help text for an API path.",
                 captures=path,
                 tree=True,
             ),

@@ -135,7 +135,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
     return rule
 
 
-_DURATION = Duration("A wrapping TTL.")
+_DURATION = Duration("A bound on the TTL of the wrapping token that a request may ask for.")
 
 _RULE_KEYS = frozenset(
     (

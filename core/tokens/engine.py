@@ -97,7 +97,9 @@ def _renewal_hook(ctx: HandlerContext, method: Engine | None) -> Any:
     return getattr(method, "login_now", None) if for_holder is None else functools.partial(for_holder, ctx)
 
 
-_TOKEN: Mapping[str, Field] = {"token": Text("The token.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)}
+_TOKEN: Mapping[str, Field] = {
+    "token": Text("The token to operate on.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
+}
 _ACCESSOR: Mapping[str, Field] = {"accessor": Text("Accessor of the token.", required=True)}
 _BATCH = "a batch token cannot be renewed or revoked: it expires at the end of its TTL or with its parent token"
 _INCREMENT: Mapping[str, Field] = {"increment": Duration("Requested TTL, counted from now.", default=0)}
@@ -150,7 +152,12 @@ class TokenEngine:
                 captures={"role": "Name of the token role."},
                 tree=True,
             ),
-            PathSpec("access-key", {Operation.UPDATE: create_key}, "Creates an access key.", tree=True),
+            PathSpec(
+                "access-key",
+                {Operation.UPDATE: create_key},
+                "Creates an access key ID and secret for the AWS API.",
+                tree=True,
+            ),
             PathSpec(
                 "access-key/{role}",
                 {Operation.UPDATE: create_key},

@@ -120,8 +120,12 @@ class AwsEngine:
     def paths(self) -> Sequence[PathSpec]:
         role = self._roles.captures
         creds = {
-            Operation.READ: OperationSpec(self.creds, "Generate credentials.", _CREDS, writes=True, in_turn=False),
-            Operation.UPDATE: OperationSpec(self.creds, "Generate credentials.", _CREDS, writes=True, in_turn=False),
+            Operation.READ: OperationSpec(
+                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, in_turn=False
+            ),
+            Operation.UPDATE: OperationSpec(
+                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, in_turn=False
+            ),
         }
         return (
             PathSpec(

@@ -48,8 +48,17 @@ _ROLE: Mapping[str, Field] = {
     "permissions_boundary_arn": Text("The ARN of the permissions boundary for IAM users.", default=None),
     "external_id": Text("The external id for assuming a role.", default=None),
     "mfa_serial_number": Text("The serial number or ARN of the MFA device for session_token.", default=None),
-    "policy": JsonText("A legacy parameter.", deprecated="policy_document", bytes_max=10_240, default=None),
-    "arn": Text("A legacy parameter.", deprecated="policy_arns or role_arns", default=None),
+    "policy": JsonText(
+        "An IAM policy document, under its name in older Vault versions.",
+        deprecated="policy_document",
+        bytes_max=10_240,
+        default=None,
+    ),
+    "arn": Text(
+        "The ARN of an IAM policy or role, under its name in older Vault versions.",
+        deprecated="policy_arns or role_arns",
+        default=None,
+    ),
 }
 _VALID_CREDENTIAL_TYPES: Mapping[str, tuple[str, ...]] = {
     "role_arns": (ASSUMED,),

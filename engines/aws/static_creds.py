@@ -54,7 +54,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
             *self.record_paths(
                 OperationSpec(self.write, "Create the static role, or update its rotation period.", _PARAMETERS),
                 "A static role: an existing IAM user whose access key is rotated periodically.",
-                several="Static roles.",
+                several="Static roles: existing IAM users whose access keys the engine rotates.",
                 deletion="Delete the static role and its access key, but not the IAM user.",
             ),
             PathSpec(

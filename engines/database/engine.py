@@ -75,7 +75,9 @@ _CONFIG: Mapping[str, Field] = {
         "The connection URL, with the placeholders {{username}} and {{password}}.", bytes_max=4096, default=None
     ),
     "username": Text("The database user that the engine connects as.", default=None),
-    "password": Text("The password of that user. It is never returned.", secret=True, default=None),
+    "password": Text(
+        "The password of the database user in `username`. It is never returned.", secret=True, default=None
+    ),
     "allowed_roles": Texts("The roles that may use this connection. * matches any characters.", default=None),
     "verify_connection": Boolean("Verify the connection before storing it.", default=None),
     "root_rotation_statements": Statements("The SQL statements that change the password of the engine's own user."),
@@ -194,7 +196,7 @@ class DatabaseEngine:
                     self.write_config, "Create or update the connection. Omitted parameters keep their values.", _CONFIG
                 ),
                 "A connection to a database.",
-                several="The connections.",
+                several="The configured database connections.",
                 reading="Read the connection, without its password.",
             ),
             PathSpec(

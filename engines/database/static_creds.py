@@ -77,18 +77,18 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
                     self.write, "Create or update the static role. Omitted parameters keep their values.", _PARAMETERS
                 ),
                 "A static role: an existing user whose password is rotated periodically.",
-                several="Static roles.",
+                several="Static roles: existing database users whose passwords the engine rotates.",
                 deletion="Delete the static role, but not the database user.",
             ),
             PathSpec(
                 "static-creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Read the current credentials.")},
+                {Operation.READ: OperationSpec(self.creds, "Read the static role's current username and password.")},
                 "The credentials of a static role.",
                 captures=self.captures,
             ),
             PathSpec(
                 "rotate-role/{name}",
-                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the password now.")},
+                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the static role's password now.")},
                 "Rotates the password of a static role.",
                 captures=self.captures,
             ),

@@ -91,7 +91,7 @@ class Accounts(Folder[Account]):
         folder = self.path
         rotations = {
             "rotate-key": (
-                OperationSpec(self.rotate_key, "Rotate the key."),
+                OperationSpec(self.rotate_key, "Rotate the service account key that generates access tokens."),
                 "Rotates the key that is used to generate access tokens.",
             )
         }
@@ -108,10 +108,10 @@ class Accounts(Folder[Account]):
                     self.write, "Create or update the entry. Omitted parameters keep their values.", _PARAMETERS[folder]
                 ),
                 _HELP[folder],
-                several="The names of the entries.",
+                several="The names of the configured accounts.",
                 deletion="Delete the entry and the resources that were created for it.",
             ),
-            self.list_path(f"{folder}s", "The names of the entries."),
+            self.list_path(f"{folder}s", "The names of the configured accounts."),
             *(
                 PathSpec(
                     f"{folder}/{{name}}/{path}", {Operation.UPDATE: operation}, description, captures=self.captures
@@ -124,7 +124,9 @@ class Accounts(Folder[Account]):
         )
 
     def _token(self, path: str) -> PathSpec:
-        operation = OperationSpec(self.token, "Generate a credential.", writes=True, in_turn=False)
+        operation = OperationSpec(
+            self.token, "Generate an access token or a service account key.", writes=True, in_turn=False
+        )
         return PathSpec(
             path,
             {Operation.READ: operation, Operation.UPDATE: operation},
@@ -133,7 +135,9 @@ class Accounts(Folder[Account]):
         )
 
     def _key(self, path: str) -> PathSpec:
-        operation = OperationSpec(self.key, "Generate a credential.", KEY_PARAMETERS, writes=True, in_turn=False)
+        operation = OperationSpec(
+            self.key, "Generate an access token or a service account key.", KEY_PARAMETERS, writes=True, in_turn=False
+        )
         return PathSpec(
             path,
             {Operation.READ: operation, Operation.UPDATE: operation},

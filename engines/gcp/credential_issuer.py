@@ -39,9 +39,9 @@ from holdfast.engines.gcp.records import (
 from holdfast.proto.errors import FailedPrecondition
 
 KEY_PARAMETERS: Mapping[str, Field] = {
-    "key_algorithm": Text("The key's algorithm.", choices=("KEY_ALG_RSA_2048",)),
+    "key_algorithm": Text("The algorithm of the service account key.", choices=("KEY_ALG_RSA_2048",)),
     "key_type": Text("The format of the key: a JSON credentials file or PKCS #12.", choices=(JSON_FILE, PKCS12_FILE)),
-    "ttl": Duration("The TTL of the key.", default=0),
+    "ttl": Duration("The TTL of the service account key's lease.", default=0),
 }
 
 

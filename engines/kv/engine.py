@@ -419,7 +419,7 @@ _PATHS: tuple[PathSpec, ...] = (
                 SUBKEYS,
             )
         },
-        "The structure of a secret.",
+        "The keys of a secret, without their values.",
         captures=_PATH,
     ),
 )

@@ -99,7 +99,7 @@ DELETION: Mapping[str, Field] = {
 PURGING: Mapping[str, Field] = {"deleted": Boolean("Purge the secret only if it is already deleted.", default=False)}
 
 STAGES: Mapping[str, Field] = {
-    "stage": Text("The stage label.", required=True, bytes_max=256),
+    "stage": Text("The version stage, such as AWSCURRENT.", required=True, bytes_max=256),
     "move_to": Text("The id of the version to attach the label to.", bytes_max=64),
     "remove_from": Text("The id of the version that currently has the label.", bytes_max=64),
 }
@@ -109,7 +109,12 @@ VERSION: Mapping[str, Field] = {
 }
 
 VERSIONS: Mapping[str, Field] = {
-    "versions": Integers("The version numbers.", required=True, minimum=1, count_max=VERSIONS_PER_REQUEST_MAX)
+    "versions": Integers(
+        "The numbers of the secret's versions to operate on.",
+        required=True,
+        minimum=1,
+        count_max=VERSIONS_PER_REQUEST_MAX,
+    )
 }
 
 SETTINGS: Mapping[str, Field] = {
@@ -153,7 +158,7 @@ METADATA: Mapping[str, Field] = {
 PATCH: Mapping[str, Field] = {
     "data": Object("The secret, a JSON object of at most 1 MiB.", secret=True),
     "options": Object(
-        "Options for the write.",
+        "Options for the write, such as cas for check-and-set.",
         members={
             "cas": Integer(
                 "Check-and-set: write only if this is the current version. 0 requires that the secret has no version."

@@ -7,7 +7,9 @@ from holdfast.core.plugin.names import PAGING
 from holdfast.engines.kv.rotation import ROTATION, cancel, read_rotation, rotate
 from holdfast.engines.kv.rotators import ROTATOR, delete_rotator, list_rotators, read_rotator, write_rotator
 
-_WRITE = OperationSpec(write_rotator, "Create or update a rotator.", ROTATOR)
+_WRITE = OperationSpec(
+    write_rotator, "Create or update a rotator, which generates and installs new values of secrets.", ROTATOR
+)
 
 ROTATION_PATHS: tuple[PathSpec, ...] = (
     PathSpec(
@@ -20,17 +22,25 @@ ROTATION_PATHS: tuple[PathSpec, ...] = (
         "The scheduled rotation of a secret.",
         captures={"path": "The path of the secret, relative to the mount."},
     ),
-    PathSpec("rotators", {Operation.LIST: OperationSpec(list_rotators, "List the rotators.", PAGING)}, "The rotators."),
+    PathSpec(
+        "rotators",
+        {
+            Operation.LIST: OperationSpec(
+                list_rotators, "List the rotators that secrets can use for automatic rotation.", PAGING
+            )
+        },
+        "Rotators, which generate and install new values of secrets.",
+    ),
     PathSpec(
         "rotators/{name}",
         {
-            Operation.READ: OperationSpec(read_rotator, "Read a rotator's configuration."),
+            Operation.READ: OperationSpec(read_rotator, "Read the configuration of a secret rotator."),
             Operation.CREATE: _WRITE,
             Operation.UPDATE: _WRITE,
-            Operation.DELETE: OperationSpec(delete_rotator, "Delete a rotator."),
+            Operation.DELETE: OperationSpec(delete_rotator, "Delete a secret rotator."),
         },
         "A rotator generates new values and applies them to another system. Nodes connect to the addresses"
         " that it names.",
-        captures={"name": "The name of the rotator."},
+        captures={"name": "The name of the secret rotator."},
     ),
 )

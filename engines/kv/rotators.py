@@ -26,7 +26,9 @@ DATABASES: Mapping[str, str] = {"postgresql": "postgresql-database-plugin", "mar
 NO_ROTATOR = {"kind": "no_rotator"}
 
 ROTATOR: Mapping[str, Field] = {
-    "type": Text("The type of the rotator.", choices=(PASSWORD, HTTP, *DATABASES), required=True),
+    "type": Text(
+        "The method by which the rotator changes a secret.", choices=(PASSWORD, HTTP, *DATABASES), required=True
+    ),
     "url": Text(
         "For type http: the URL that receives each rotation step, as an AWS Lambda rotation function would.",
         bytes_max=2048,

@@ -50,7 +50,7 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
         """Parse a stored record. Raise ValueError if `encode` did not produce it."""
         settings = msgspec.msgpack.decode(record, type=cls)
         if settings.format != _FORMAT:
-            raise ValueError(f"mount settings of format {settings.format}")
+            raise ValueError(f"the mount's settings have the unknown format {settings.format}: upgrade this node")
         return settings
 
 
@@ -288,7 +288,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         """Parse a stored record. Raise ValueError if `encode` did not produce it."""
         secret = msgspec.msgpack.decode(record, type=cls)
         if secret.format != _FORMAT:
-            raise ValueError(f"secret metadata of format {secret.format}")
+            raise ValueError(f"the secret's metadata has the unknown format {secret.format}: upgrade this node")
         return secret
 
     def _deletion_after(self, now: datetime, mount: MountSettings) -> datetime | None:

@@ -137,7 +137,7 @@ class LdapEngine:
                         "Create or update the configuration. Omitted parameters keep their values.",
                         changes(_CONFIG),
                     ),
-                    Operation.DELETE: OperationSpec(self.delete_config, "Delete the configuration."),
+                    Operation.DELETE: OperationSpec(self.delete_config, "Delete the connection to the directory."),
                 },
                 "The connection to the directory.",
             ),

@@ -65,7 +65,9 @@ class Libraries(Folder[Library]):
     """Handles `library` and its check-out, check-in and status endpoints."""
 
     def __init__(self, directory: LdapClient, threads: Threads) -> None:
-        super().__init__(LIBRARY, Library, "library", "The library's name.")
+        super().__init__(
+            LIBRARY, Library, "library", "The name of the library, a set of service accounts that can be checked out."
+        )
         self._directory = directory
         self._threads = threads
 
@@ -77,7 +79,7 @@ class Libraries(Folder[Library]):
                     self.write, "Create or update the library. Omitted parameters keep their values.", _PARAMETERS
                 ),
                 "A library: a set of service accounts that can be checked out.",
-                several="The libraries.",
+                several="Libraries: sets of service accounts that can be checked out.",
                 deletion="Delete the library. All its accounts must be checked in.",
             ),
             PathSpec(

@@ -60,13 +60,13 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
             ),
             PathSpec(
                 "static-cred/{name...}",
-                {Operation.READ: OperationSpec(self.creds, "Read the current credentials.")},
+                {Operation.READ: OperationSpec(self.creds, "Read the static role's current username and password.")},
                 "The credentials of a static role.",
                 captures=self.captures,
             ),
             PathSpec(
                 "rotate-role/{name...}",
-                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the password now.")},
+                {Operation.UPDATE: OperationSpec(self.rotate, "Rotate the static role's password now.")},
                 "Rotates the password of a static role.",
                 captures=self.captures,
             ),

@@ -168,7 +168,12 @@ _PUBLIC = (
     ),
     _public("issuer/{issuer}/crl/delta/der", reading.delta_der, "An issuer's delta CRL, in DER."),
     _public("issuer/{issuer}/crl/delta/pem", reading.delta_pem, "An issuer's delta CRL, in PEM."),
-    _path("issuers", "The issuers.", public=True, list=OperationSpec(issuers.list_issuers, "List the issuers.")),
+    _path(
+        "issuers",
+        "The mount's issuers (CA certificates).",
+        public=True,
+        list=OperationSpec(issuers.list_issuers, "List the issuers."),
+    ),
     _public(
         "ocsp/{request...}",
         ocsp.handle_request,
@@ -210,10 +215,14 @@ _CERTIFICATES = (
         update=_signing(revoking.revoke_with_key, "Revoke a certificate.", revoking.REVOKE_WITH_KEY),
     ),
     _path(
-        "certs", "The stored certificates.", list=OperationSpec(reading.certificates, "List serial numbers.", PAGING)
+        "certs",
+        "The stored certificates.",
+        list=OperationSpec(reading.certificates, "List the certificates' serial numbers.", PAGING),
     ),
     _path(
-        "certs/revoked", "The revoked certificates.", list=OperationSpec(revoking.list_revoked, "List serial numbers.")
+        "certs/revoked",
+        "The revoked certificates.",
+        list=OperationSpec(revoking.list_revoked, "List the certificates' serial numbers."),
     ),
     *ROLES.record_paths(
         _update(_write_role, "Create or replace a role.", role.ROLE_FIELDS),
@@ -234,7 +243,12 @@ _AUTHORITIES = (
     _path("root/generate/{kind}", "Generates root CAs.", update=_ROOT),
     _path("root/rotate/{kind}", "Generates an additional root CA, for rotation.", update=_ROOT),
     _path("issuers/generate/root/{kind}", "Generates root CAs.", update=_ROOT),
-    _path("root", "All issuers.", sudo=True, delete=_update(issuers.remove_all, "Delete all issuers and keys.")),
+    _path(
+        "root",
+        "All issuers and keys of the mount.",
+        sudo=True,
+        delete=_update(issuers.remove_all, "Delete all issuers and keys."),
+    ),
     _path("intermediate/generate/{kind}", "Generates CSRs for intermediate CAs.", update=_GENERATE_CSR),
     _path("issuers/generate/intermediate/{kind}", "Generates CSRs for intermediate CAs.", update=_GENERATE_CSR),
     _path(
@@ -257,13 +271,21 @@ _AUTHORITIES = (
         patch=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
         delete=_update(issuers.remove, "Delete the issuer, but not its key."),
     ),
-    _path("keys", "The keys.", list=OperationSpec(issuers.list_keys, "List the keys.")),
+    _path(
+        "keys",
+        "The private keys of the mount's issuers.",
+        list=OperationSpec(issuers.list_keys, "List the issuers' private keys."),
+    ),
     _path(
         "keys/generate/{kind}",
-        "Generates keys.",
-        update=_update(authorities.generate_key, "Generate a key.", authorities.KEY),
+        "Generates private keys for issuers.",
+        update=_update(authorities.generate_key, "Generate a private key for an issuer.", authorities.KEY),
     ),
-    _path("keys/import", "Imports keys.", update=_update(issuers.import_key, "Import a private key.", issuers.KEY)),
+    _path(
+        "keys/import",
+        "Imports private keys for issuers.",
+        update=_update(issuers.import_key, "Import a private key.", issuers.KEY),
+    ),
     _path(
         "key/{key}",
         "A key's metadata. The private key is never returned.",
@@ -298,7 +320,7 @@ _SETTINGS = (
     ),
     _path(
         "config/keys",
-        "The default key.",
+        "The private key that is used when a request names none.",
         read=OperationSpec(issuers.read_default_key, "Read the default key's id."),
         update=_update(
             issuers.write_default_key,
@@ -309,8 +331,10 @@ _SETTINGS = (
     _path(
         "config/urls",
         "The issuer, CRL and OCSP URLs that certificates contain.",
-        read=OperationSpec(settings.read_urls, "Read the URLs."),
-        update=_update(settings.write_urls, "Update the URLs.", settings.URL_FIELDS),
+        read=OperationSpec(settings.read_urls, "Read the issuer, CRL and OCSP URLs that certificates contain."),
+        update=_update(
+            settings.write_urls, "Update the issuer, CRL and OCSP URLs that certificates contain.", settings.URL_FIELDS
+        ),
     ),
     _path(
         "config/crl",
@@ -321,8 +345,14 @@ _SETTINGS = (
     _path(
         "config/cluster",
         "The mount's URLs, for ACME and URL templates.",
-        read=OperationSpec(settings.read_cluster, "Read the mount's URLs."),
-        update=_update(settings.write_cluster, "Update the mount's URLs.", settings.CLUSTER),
+        read=OperationSpec(
+            settings.read_cluster, "Read the mount's external base URLs, which ACME and URL templates use."
+        ),
+        update=_update(
+            settings.write_cluster,
+            "Update the mount's external base URLs, which ACME and URL templates use.",
+            settings.CLUSTER,
+        ),
     ),
     _path(
         "crl/rotate",

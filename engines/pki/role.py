@@ -47,7 +47,7 @@ ROLE_FIELDS: Mapping[str, Field] = {
     "allow_subdomains": flag("Allow subdomains of allowed_domains."),
     "allow_glob_domains": flag("Treat * in allowed_domains as a glob that matches any characters."),
     "allow_wildcard_certificates": flag("Allow wildcard certificates, such as *.example.com.", default=True),
-    "allow_any_name": flag("Allow any name."),
+    "allow_any_name": flag("Allow any common name and alternative name, regardless of allowed_domains."),
     "allow_token_displayname": flag("Allow the display name of the caller's token as a name."),
     "enforce_hostnames": flag("Allow only valid host names.", default=True),
     "allow_ip_sans": flag("Allow IP subject alternative names.", default=True),

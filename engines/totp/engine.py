@@ -77,7 +77,7 @@ class TotpEngine:
             *_KEYS.record_paths(
                 OperationSpec(self.create, "Generate or import a key.", _CREATE),
                 "A TOTP key.",
-                several="The keys.",
+                several="The TOTP keys.",
                 reading="Read the key's settings, without the key itself.",
             ),
             PathSpec(

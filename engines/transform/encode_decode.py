@@ -49,7 +49,7 @@ ENCODE: Mapping[str, Field] = {
     "value": Text("The value to encode.", bytes_max=_VALUE_BYTES_MAX, secret=True),
     "transformation": _TRANSFORMATION,
     "tweak": _TWEAK,
-    "ttl": Duration("The TTL of the token.", default=0),
+    "ttl": Duration("The TTL of the token that replaces the value.", default=0),
     "expiration": Text("The token's expiration time, instead of ttl, such as 2027-01-31T00:00:00Z."),
     "metadata": Metadata("Metadata to store with the token.", default=None, bytes_max=4096),
 }
@@ -69,7 +69,7 @@ FIND: Mapping[str, Field] = {
     "max_expiration": Text("The latest expiration time to match."),
 }
 REMOVE: Mapping[str, Field] = {
-    "token": Text("The token.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "token": Text("The token that tokenization returned for a value.", bytes_max=_VALUE_BYTES_MAX, secret=True),
     "transformation": _TRANSFORMATION,
 }
 

@@ -57,7 +57,7 @@ _PAGE = 25
 _FILTER = Text("A glob that selects the names to list. * matches any characters.", default="*")
 _ROLE: Mapping[str, Field] = {"transformations": Texts("The transformations that the role may use.", default=None)}
 _TEMPLATE: Mapping[str, Field] = {
-    "type": Text("The kind of the pattern.", choices=("regex",), default=None),
+    "type": Text("The syntax of the template's pattern.", choices=("regex",), default=None),
     "pattern": Text("An RE2 regular expression whose capture groups are transformed.", bytes_max=4096, default=None),
     "alphabet": Text("The name of the alphabet of the transformed characters.", default=None),
     "encode_format": Text(
@@ -128,10 +128,20 @@ class TransformEngine:
             ),
             *_folder("template", "A template: which parts of a value are transformed.", _write_template, _TEMPLATE),
             *_folder("transformation", "A transformation: how values are encoded.", _write_transformation, _ANY),
-            _path("transformations", "The transformations.", {Operation.LIST: OperationSpec(_list, "List the names.")}),
+            _path(
+                "transformations",
+                "The configured transformations: format-preserving encryption, masking and tokenization.",
+                {
+                    Operation.LIST: OperationSpec(
+                        _list, "List the names of the roles, transformations, templates or alphabets."
+                    )
+                },
+            ),
             *(_transformation_type_path(kind) for kind in KINDS),
-            _role_endpoint("encode/{role}", "Encodes values.", coding.encode, coding.ENCODE),
-            _role_endpoint("decode/{role}", "Decodes values.", coding.decode, coding.DECODE),
+            _role_endpoint("encode/{role}", "Encrypts, masks or tokenizes values.", coding.encode, coding.ENCODE),
+            _role_endpoint(
+                "decode/{role}", "Recovers the original of encrypted or tokenized values.", coding.decode, coding.DECODE
+            ),
             _role_endpoint(
                 "decode/{role}/{decode_format}",
                 "Decodes values into one of the template's decode formats.",
@@ -154,7 +164,12 @@ class TransformEngine:
                 "Finds the tokens of a value.",
                 coding.lookup,
                 coding.FIND,
-                OperationSpec(coding.remove, "Delete a token.", with_batch(coding.REMOVE), in_turn=False),
+                OperationSpec(
+                    coding.remove,
+                    "Delete a tokenized value, so that its token can no longer be decoded.",
+                    with_batch(coding.REMOVE),
+                    in_turn=False,
+                ),
             ),
         )
 
@@ -180,7 +195,7 @@ class TransformEngine:
 
 def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec]) -> PathSpec:
     texts = {
-        "name": "The name of the entry.",
+        "name": "The name of the role, transformation, template or alphabet.",
         "role": "The role's name.",
         "decode_format": "A name from the template's decode_formats.",
     }
@@ -190,13 +205,17 @@ def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec
 
 def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -> tuple[PathSpec, PathSpec]:
     entry_operations = {
-        Operation.READ: OperationSpec(_read, "Read the entry."),
+        Operation.READ: OperationSpec(_read, "Read the role, transformation, template or alphabet."),
         Operation.UPDATE: OperationSpec(
             write, "Create or update the entry. Omitted parameters keep their values.", members
         ),
-        Operation.DELETE: OperationSpec(_delete, "Delete the entry."),
+        Operation.DELETE: OperationSpec(_delete, "Delete the role, transformation, template or alphabet."),
     }
-    list_operations = {Operation.LIST: OperationSpec(_list, "List the names.", {"filter": _FILTER})}
+    list_operations = {
+        Operation.LIST: OperationSpec(
+            _list, "List the names of the roles, transformations, templates or alphabets.", {"filter": _FILTER}
+        )
+    }
     return _path(folder, help_, list_operations), _path(f"{folder}/{{name...}}", help_, entry_operations)
 
 

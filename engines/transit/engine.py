@@ -68,11 +68,15 @@ _BYOK = {
     )
 }
 _WRAPPED = {**_NAME, "destination": "The name of an RSA key that holds the destination's wrapping key."}
-_EXPORTED = {**_NAME, "what": f"One of {', '.join(exporting.EXPORT_TYPES)}."}
+_EXPORTED = {**_NAME, "what": f"The kind of key material to export: {', '.join(exporting.EXPORT_TYPES)}."}
 _RESTORE = _write_operation(transfer.restore, "Restore a key from a backup.", transfer.RESTORE)
 
 _PATHS: tuple[PathSpec, ...] = (
-    PathSpec("keys", {Operation.LIST: OperationSpec(keys.list_keys, "List the keys.", PAGING)}, "The keys."),
+    PathSpec(
+        "keys",
+        {Operation.LIST: OperationSpec(keys.list_keys, "List the names of the encryption and signing keys.", PAGING)},
+        "The named encryption and signing keys.",
+    ),
     PathSpec(
         "keys/{name}",
         {
@@ -84,7 +88,7 @@ _PATHS: tuple[PathSpec, ...] = (
                 keys.delete, "Delete the key. Requires deletion_allowed in its configuration."
             ),
         },
-        "A key.",
+        "A named encryption or signing key.",
         captures=_NAME,
     ),
     PathSpec(
@@ -102,7 +106,7 @@ _PATHS: tuple[PathSpec, ...] = (
     PathSpec(
         "keys/{name}/trim",
         _write_operation(keys.trim, "Permanently remove the oldest versions of the key.", keys.TRIM),
-        "Trims a key.",
+        "Permanently deletes old versions of a key.",
         captures=_NAME,
     ),
     PathSpec(
@@ -125,7 +129,11 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "wrapping_key",
-        {Operation.READ: OperationSpec(transfer.wrapping_key, "Read the wrapping key.", writes=True)},
+        {
+            Operation.READ: OperationSpec(
+                transfer.wrapping_key, "Read the public RSA key with which imported keys must be wrapped.", writes=True
+            )
+        },
         "The public key with which keys are wrapped for import.",
     ),
     PathSpec("export/{what}/{name}", _EXPORT, "Exports a key.", captures=_EXPORTED),
@@ -141,7 +149,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "Backs up a key in plaintext.",
         captures=_NAME,
     ),
-    PathSpec("restore", _RESTORE, "Restores a key."),
+    PathSpec("restore", _RESTORE, "Restores a key from a backup."),
     PathSpec("restore/{name}", _RESTORE, "Restores a key under another name.", captures=_NAME),
     PathSpec(
         "versions",
@@ -272,7 +280,7 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
                 USE,
             ),
             "Cryptographic operations using JSON Web Algorithms (RFC 7518).",
-            captures={**_NAME, "operation": f"One of {', '.join(OPERATIONS)}."},
+            captures={**_NAME, "operation": f"The operation to perform with the key: {', '.join(OPERATIONS)}."},
         ),
         PathSpec(
             "encrypt/{name}",

@@ -50,7 +50,7 @@ class _SaltLength(Text):
 
 _SIGNATURE_BYTES_MAX = 64 * 1024
 
-_INPUT = Base64("The input data.", bytes_max=DATA_BYTES_MAX)
+_INPUT = Base64("The base64-encoded data to sign, verify or compute an HMAC of.", bytes_max=DATA_BYTES_MAX)
 SIGN: Mapping[str, Field] = {"input": _INPUT, "context": CONTEXT}
 HMAC: Mapping[str, Field] = {"input": _INPUT}
 VERIFY: Mapping[str, Field] = {

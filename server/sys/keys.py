@@ -119,7 +119,9 @@ class KeyPaths:
         verification = {
             read: act(self._verification, "Read the progress of the rekey.", guard=shares),
             update: act(self._rekey_verify, "Submit a new key share for verification.", GIVEN, guard=shares),
-            delete: act(self._verification_restart, "Restart the verification.", allowed_as=_REKEY_POLICY),
+            delete: act(
+                self._verification_restart, "Restart the verification of the new key shares.", allowed_as=_REKEY_POLICY
+            ),
         }
         give = act(self._rekey_update, "Submit a current key share.", GIVEN, guard=shares, must_arrive=_may_be_active)
         recover = act(

@@ -50,7 +50,11 @@ class LeadershipPaths:
                 "Makes the leader step down.",
                 PathSpec("", {Operation.UPDATE: step_down}, "Leadership transfer.", sudo=True),
             ),
-            sys_mount("host-info", "Host information.", PathSpec("", {read: host}, "This node's host.", sudo=True)),
+            sys_mount(
+                "host-info",
+                "Host information.",
+                PathSpec("", {read: host}, "Information about the machine that this node runs on.", sudo=True),
+            ),
         ]
 
     async def _leader(self, ctx: ActionContext) -> Response:

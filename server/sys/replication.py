@@ -252,9 +252,9 @@ class ReplicationPaths:
             ]
 
         paths_filter = {
-            read: act(self._filter, "Read the paths filter."),
-            update: act(self._set_filter, "Set the paths filter.", _FILTER),
-            delete: act(self._no_filter, "Delete the paths filter."),
+            read: act(self._filter, "Read the filter that selects the mounts replicated to a secondary."),
+            update: act(self._set_filter, "Set the filter that selects the mounts replicated to a secondary.", _FILTER),
+            delete: act(self._no_filter, "Delete a secondary's paths filter, so that all mounts are replicated to it."),
         }
         return [
             sys_mount(
@@ -281,7 +281,11 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     "dr/primary/config",
-                    change(self._configure, "Configure fencing.", _CONFIG),
+                    change(
+                        self._configure,
+                        "Configure how long a primary accepts writes without contact with its secondaries.",
+                        _CONFIG,
+                    ),
                     "Replication management on a primary.",
                     sudo=True,
                 ),

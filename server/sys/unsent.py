@@ -42,7 +42,11 @@ class UnsentPaths:
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths below `sys/replication`."""
         operations = {
-            Operation.READ: act(self._list, "List the unsent changes.", _PATH | _PAGE),
+            Operation.READ: act(
+                self._list,
+                "List the changes that this former primary had not replicated before the failover.",
+                _PATH | _PAGE,
+            ),
             Operation.UPDATE: act(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),
             Operation.DELETE: act(self._discard, "Permanently discard all unsent changes."),
         }

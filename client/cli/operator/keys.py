@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 _ALPHABET = string.ascii_letters + string.digits
 _PGP_FILE_BYTES_MAX = 64 * 1024
 
-_init = click.option("--init", is_flag=True, help="Start a new operation.")
+_init = click.option("--init", is_flag=True, help="Start a new rekey or root token generation.")
 status_option = click.option("--status", is_flag=True, help="Show the status without changing anything.")
-_cancel = click.option("--cancel", is_flag=True, help="Cancel the operation in progress.")
+_cancel = click.option("--cancel", is_flag=True, help="Cancel the rekey or root token generation in progress.")
 _nonce = click.option(
     "--nonce", default="", metavar="NONCE", help="Nonce of the operation.  [default: that of the operation in progress]"
 )

@@ -258,7 +258,7 @@ class ProviderWraps:
         return credentials
 
     def __reduce__(self) -> Never:
-        raise TypeError("what holds keys is never copied or serialised")
+        raise TypeError("an object that holds keys is never copied or serialised")
 
 
 def _checked(spec: Spec) -> dict[str, str]:

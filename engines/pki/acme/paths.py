@@ -67,9 +67,9 @@ _MESSAGE: Mapping[str, Field] = {
 _CAPTURES = {
     "issuer": "An issuer's id or name.",
     "role": "The name of the role.",
-    "account": "The account's id.",
-    "order": "The order's id.",
-    "authorization": "The authorization's id.",
+    "account": "The ACME account's id.",
+    "order": "The ACME order's id.",
+    "authorization": "The ACME authorization's id.",
     "challenge": "http-01 or dns-01.",
     "binding": "The id of the EAB key.",
 }
@@ -80,14 +80,14 @@ _SIGNED = {
         signed_handler(accounts.new_account, jwk=True, kid=False),
         "Create an account, or find the account of a key.",
     ),
-    "account/{account}": (signed_handler(accounts.update_account), "Read or update an account."),
-    "key-change": (signed_handler(accounts.change_key), "Change an account's key."),
-    "new-order": (signed_handler(orders.new_order), "Create an order."),
-    "orders": (signed_handler(orders.list_orders), "List an account's orders."),
-    "order/{order}": (signed_handler(orders.read), "Read an order."),
+    "account/{account}": (signed_handler(accounts.update_account), "Read or update an ACME account."),
+    "key-change": (signed_handler(accounts.change_key), "Change an ACME account's key."),
+    "new-order": (signed_handler(orders.new_order), "Create an ACME order for a certificate."),
+    "orders": (signed_handler(orders.list_orders), "List an ACME account's orders."),
+    "order/{order}": (signed_handler(orders.read), "Read an ACME order."),
     "order/{order}/finalize": (signed_handler(orders.finalize), "Finalize an order with a CSR."),
     "order/{order}/cert": (signed_handler(orders.certificate), "Download an order's certificate."),
-    "authorization/{authorization}": (signed_handler(challenges.read), "Read or deactivate an authorization."),
+    "authorization/{authorization}": (signed_handler(challenges.read), "Read or deactivate an ACME authorization."),
     "challenge/{authorization}/{challenge}": (
         signed_handler(challenges.respond),
         "Request the validation of a challenge.",
@@ -115,7 +115,7 @@ def paths() -> Iterator[PathSpec]:
             Operation.READ: OperationSpec(directory.read_directory, "Read the URLs of the ACME endpoints.")
         }
         yield _path(f"{base}/directory", "An ACME directory.", read_directory, public=True)
-        nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Get a new nonce.")}
+        nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Get a new ACME nonce.")}
         yield _path(f"{base}/new-nonce", "Single-use ACME nonces.", nonce, public=True)
         create_eab = {Operation.UPDATE: OperationSpec(accounts.create_eab_key, "Create an EAB key.")}
         yield _path(

@@ -18,7 +18,9 @@ from holdfast.proto.errors import NotFound
 
 _CONTACTS, _ISSUERS = "managed-contacts", "managed-issuers"
 
-CONTACTS = {"contacts": Objects("The complete list of contacts.", members=PERSON, count_max=100)}
+CONTACTS = {
+    "contacts": Objects("The complete list of contacts for managed certificates.", members=PERSON, count_max=100)
+}
 
 
 async def read_contacts(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)

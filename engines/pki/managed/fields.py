@@ -60,7 +60,7 @@ POLICY: Mapping[str, Field] = {
     ),
 }
 VERSION: Mapping[str, Field] = {
-    "enabled": Boolean("Whether the version can be read with its key."),
+    "enabled": Boolean("Whether this certificate version and its private key can be read."),
     "tags": Metadata("Key-value pairs for the owner's own use.", count_max=15, key_bytes_max=512, value_bytes_max=512),
 }
 CREATE: Mapping[str, Field] = {**POLICY, **VERSION}
@@ -84,14 +84,14 @@ MERGE: Mapping[str, Field] = {
     **VERSION,
 }
 PERSON: Mapping[str, Field] = {
-    "email": Text("The email address."),
-    "name": Text("The person's name."),
-    "phone": Text("The phone number."),
+    "email": Text("The contact's email address."),
+    "name": Text("The contact's name."),
+    "phone": Text("The contact's phone number."),
 }
 ISSUER: Mapping[str, Field] = {
     "role": Text("The role that signs. Defaults to the role with the issuer's name."),
-    "provider": Text("Informational only."),
-    "organization": Text("Informational only."),
+    "provider": Text("Stored and returned for Azure clients; it has no effect."),
+    "organization": Text("Stored and returned for Azure clients; it has no effect."),
     "enabled": Boolean("Whether the issuer may sign."),
 }
 

@@ -18,7 +18,7 @@ from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, P
 _CAPTURES = {
     "name": "The name of the certificate.",
     "version": 'A version\'s id or number, or "latest".',
-    "operation": f"One of {', '.join(OPERATIONS)}.",
+    "operation": f"The operation to perform with the certificate's key: {', '.join(OPERATIONS)}.",
 }
 _LIST_VERSIONS = {
     "after": Integer("The last version number of the previous page.", default=0),
@@ -63,7 +63,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
                 partial(handlers.create, hsm), "Create a version of the certificate from a policy.", CREATE
             ),
             delete=OperationSpec(recovery.delete, "Soft-delete the certificate."),
-            list=OperationSpec(handlers.versions, "List the versions.", _LIST_VERSIONS),
+            list=OperationSpec(handlers.versions, "List the certificate's versions.", _LIST_VERSIONS),
         ),
         _path(
             "certificates/{name}/{version}",
@@ -79,7 +79,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "keys/{name}",
             "The key of a managed certificate.",
-            list=OperationSpec(key_use.list_key_versions, "List the versions.", _LIST_VERSIONS),
+            list=OperationSpec(key_use.list_key_versions, "List the certificate's versions.", _LIST_VERSIONS),
         ),
         _path(
             "keys/{name}/{version}",
@@ -100,15 +100,17 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "policies/{name}",
             "The policy by which versions of a certificate are created.",
-            read=OperationSpec(handlers.read_policy, "Read the policy."),
-            update=OperationSpec(handlers.write_policy, "Update the policy.", POLICY),
+            read=OperationSpec(handlers.read_policy, "Read the certificate's issuance and renewal policy."),
+            update=OperationSpec(
+                handlers.write_policy, "Update the certificate's issuance and renewal policy.", POLICY
+            ),
         ),
         _path(
             "pending/{name}",
             "The latest request to create a version.",
-            read=OperationSpec(handlers.read_pending, "Read the pending request and its CSR."),
-            update=OperationSpec(handlers.cancel, "Cancel the pending request."),
-            delete=OperationSpec(handlers.delete_pending, "Delete the pending request."),
+            read=OperationSpec(handlers.read_pending, "Read the pending certificate request and its CSR."),
+            update=OperationSpec(handlers.cancel, "Cancel the pending certificate request."),
+            delete=OperationSpec(handlers.delete_pending, "Delete the pending certificate request."),
         ),
         _path(
             "merge/{name}",
@@ -146,9 +148,11 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "contacts",
             "The contacts for the managed certificates.",
-            read=OperationSpec(register.read_contacts, "Read the contacts."),
-            update=OperationSpec(register.write_contacts, "Replace the contacts.", register.CONTACTS),
-            delete=OperationSpec(register.delete_contacts, "Delete the contacts."),
+            read=OperationSpec(register.read_contacts, "Read the contacts for managed certificates."),
+            update=OperationSpec(
+                register.write_contacts, "Replace the contacts for managed certificates.", register.CONTACTS
+            ),
+            delete=OperationSpec(register.delete_contacts, "Delete the contacts for managed certificates."),
         ),
         _path(
             "issuers",
