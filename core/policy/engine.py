@@ -123,7 +123,8 @@ class _Policies:
         windows = [window for rule in rules if rule.conditions is not None for window in rule.conditions.windows]
         if any(zone_of(window.zone) is None for window in windows):
             raise InvalidArgument("allowed_times contains an unknown time zone", field="policy")
-        if problem := next(unmatchable_rules(rules, await _mount_accessors(view)), ""):
+        accessors = await _mount_accessors(view) if any(rule.template for rule in rules) else set()
+        if problem := next(unmatchable_rules(rules, accessors), ""):
             raise InvalidArgument(problem, field="policy")
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
         if not rules:
