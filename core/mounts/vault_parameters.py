@@ -135,9 +135,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         *_ROOT_ROTATION,
         *_WORKLOAD_IDENTITY,
         Rejected("service_account_email", "workload identity federation is not available"),
-        Rejected("bound_instance_group bound_region bound_zone", "use the parameter's plural name"),
-        Rejected("project_id", "use bound_projects"),
-        Rejected("service_accounts", "use bound_service_accounts"),
         Rejected("add_group_aliases", "projects, folders and organizations are not mapped to groups"),
         Rejected("gce_metadata iam_metadata", "the alias metadata is not configurable", accepts=("default",)),
         Harmless("google_certs_endpoint", "Vault ignores it too"),
@@ -189,8 +186,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "ldap": (
         _NULL_BIND,
         *_ROOT_ROTATION,
-        Rejected("credential_type", "only passwords are managed", accepts=("password", 1)),
-        Rejected("ttl max_ttl", "set the TTLs on each role or library", paths="config"),
         Harmless("groupattr groupdn groupfilter anonymous_group_search", "the engine does not look up groups"),
         Harmless("use_token_groups use_pre111_group_cn_behavior max_page_size", "the engine does not look up groups"),
         Harmless("case_sensitive_names discoverdn enable_samaccountname_login", "it applies only to logins"),

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 
+from support.command import Holdfast
 from support.running import Running, eventually, eventually_passes, own_cluster
 
 from holdfast.client.local_node import LocalNode
@@ -31,6 +32,21 @@ def test_a_running_cluster_is_well_and_is_not_disturbed(running: Running) -> Non
     with running.client() as client:
         client.kv.put("diagnosed", {"a": 1})
     assert all("wrong" not in node.log_tail(50) for node in running.cluster.nodes)
+
+
+def test_stored_configuration_is_checked_without_a_configuration_file(running: Running) -> None:
+    holdfast = Holdfast(running)
+    assert "No problems" in holdfast("operator diagnose")
+    holdfast("auth enable kubernetes")
+    holdfast("write auth/kubernetes/role/all bound_service_account_names=* bound_service_account_namespaces=*")
+    assert "warn  auth/kubernetes/role/all\n      the role accepts every pod" in holdfast("operator diagnose")
+    accessor = holdfast.json("auth list")["kubernetes/"]["accessor"]
+    rule = f'path "secret/{{{{identity.entity.aliases.{accessor}.name}}}}" {{ capabilities = ["read"] }}'
+    holdfast("policy write own -", stdin=rule)
+    holdfast("auth disable kubernetes")
+    ended = holdfast.run("operator diagnose -format=json")
+    assert (ended.code, [finding["path"] for finding in ended.json["findings"]]) == (1, ["sys/policies/acl/own"])
+    assert "No problems" in holdfast("operator diagnose -prefix=auth/")
 
 
 def test_a_sealed_peer_warns_and_a_dead_one_fails(running: Running) -> None:

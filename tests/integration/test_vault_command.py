@@ -114,6 +114,9 @@ def _works(vault: Vault, name: str, then: Callable[[], None]) -> None:
     vault("kv put", f"{name}/app/db", "user=admin", "password=s3cr3t")
     vault("kv patch", f"{name}/app/db", "port=5432")
     vault("auth enable", f"-path={name}", "userpass")
+    vault("auth tune -user-lockout-threshold=4 -user-lockout-counter-reset-duration=1h", name)
+    assert vault("read -field=user_lockout_threshold", f"sys/auth/{name}/tune") == "4"
+    assert vault("read -field=user_lockout_counter_reset_duration", f"sys/auth/{name}/tune") == "3600"
     vault("write", f"auth/{name}/users/amy", "password=long enough", f"policies={name}")
     then()
     assert vault("kv get -field=port", f"{name}/app/db") == "5432"
