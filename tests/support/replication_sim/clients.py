@@ -51,7 +51,7 @@ async def change(
             continue  # there may have been nothing to delete
         if history.fenced_by:
             raise Violation(f"fencing: {cluster} acknowledged a write after {history.fenced_by} was promoted")
-        if not secret.startswith(tuple(world.removed)):
+        if not secret.startswith(tuple(world.removed)) and (value is not None or model.deletions_are_durable):
             model.durable[secret] = value
         excluded = [name for name, denied in history.filters.items() if secret.startswith(denied)]
         if cluster.following is not None and cluster.following.secondary_id in excluded:

@@ -188,9 +188,9 @@ class Cluster:
             return node
 
         self.node = self._latest_node = await self.spawn(start())
-        await self._wait_until_leading()
+        await self.wait_until_leading()
 
-    async def _wait_until_leading(self) -> None:
+    async def wait_until_leading(self) -> None:
         async with asyncio.timeout(30):
             while self.node is not None and not self.node._raft.status().ready:  # noqa: ASYNC110 - virtual time
                 await asyncio.sleep(0.05)
@@ -214,7 +214,7 @@ class Cluster:
             await self._stopping
 
     async def unseal(self) -> None:
-        await self._wait_until_leading()
+        await self.wait_until_leading()
         for share in self.shares:
             try:
                 await self.request("update", "sys/unseal", {"key": share})

@@ -33,6 +33,7 @@ async def start_cluster(world: World, cluster: Cluster) -> None:
         if cluster.node is None:
             await cluster.start()
         await cluster.unseal()
+    await cluster.wait_until_leading()  # a restore causes an election
 
 
 @asynccontextmanager

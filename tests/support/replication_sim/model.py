@@ -60,6 +60,7 @@ class Model:
     current_at: for each cluster, the latest time at which it is known to have had all of its primary's writes.
     converged_at: the latest time at which that held for all clusters.
     durable: the acknowledged last write of each secret. It must survive all promotions, at least as an unsent change.
+    deletions_are_durable: false from a revocation until the clusters converge; see `waive_deletions`.
     withheld: the secondary IDs that a filter excluded each value from when the value was written.
     use_limits: the secrets that one limited-use token tried to write, and its number of uses.
     """
@@ -71,6 +72,7 @@ class Model:
         self.current_at: dict[str, int] = {}
         self.converged_at = 0
         self.durable: dict[str, Value] = {}
+        self.deletions_are_durable = True
         self.withheld: dict[Value, list[str]] = {}
         self.use_limits: list[tuple[list[str], int]] = []
 
@@ -94,6 +96,11 @@ class Model:
         """Stop expecting the last acknowledged writes of these secrets to survive."""
         for path in paths:
             self.durable.pop(path, None)
+
+    def waive_deletions(self) -> None:
+        """Stop expecting deletions to survive: as documented, a primary does not keep them for a revoked secondary."""
+        self.deletions_are_durable = False
+        self.waive([path for path, value in self.durable.items() if value is None])
 
     def possible_states(self, cluster: str, epoch: str) -> list[State]:
         """Return the states that a secondary may have. epoch: that of its data; empty if unknown."""

@@ -41,6 +41,7 @@ async def recover(world: World) -> None:
         await check_keys(cluster)
     model.converged_at = model.time
     model.current_at.clear()
+    model.deletions_are_durable = True
     history.fence_s, history.fenced_by = primary.replication_state.stop_writes_after_s, ""
     history.revoked.clear()
     world.topology_changes.clear()
@@ -202,7 +203,7 @@ async def _reapply_secret(world: World, holder: Cluster, primary: Cluster, secre
     writes = {change["path"] for change in changes if change["action"] == "write"}
     for path in (f"sys/namespaces/{top}", f"{top}/sys/mounts/kv", f"sys/mounts/{top}"):
         if path in writes:
-            await _apply(world, holder, path, force=False)
+            await _apply(world, holder, path, force=True)
     for force in (False, True):
         actions = await _apply(world, holder, secret, force=force)
         if await world.read(primary, secret) == value:

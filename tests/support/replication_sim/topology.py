@@ -190,6 +190,7 @@ async def revoke(world: World) -> None:
     if not primary.replication_state.secondaries:
         raise NotApplicable
     entry = world.rng.choice(primary.replication_state.secondaries)
+    world.model.waive_deletions()
     async with interference(world, primary):
         await revoke_secondary(world, primary, entry.id)
     revoked = world.network.clusters[entry.site.name]
@@ -226,6 +227,7 @@ async def update_primary(world: World) -> None:
     primary = world.pick_primary()
     cluster = world.pick(lambda cluster: cluster is not primary and cluster.unsealed)
     world.topology_changes.append("update-primary")
+    world.model.waive_deletions()
     async with interference(world, cluster, COPY_CALLS):
         await attach(world, cluster, primary)
         await asyncio.sleep(0.05 + 8 * world.network.latency_s)
