@@ -263,7 +263,14 @@ class Node:
         self._distribution = Distribution(
             self._raft, self._network, Spool(self._data_dir / "restore"), node_id=config.node_id, runtime=runtime
         )
-        self._restorer = Restorer(self._raft, self._consensus, self._seal, self._distribution, node_id=config.node_id)
+        self._restorer = Restorer(
+            self._raft,
+            self._consensus,
+            self._seal,
+            self._distribution,
+            node_id=config.node_id,
+            check_writes=self._replication.fence.check_writes,
+        )
         self._schedule: SnapshotSchedule | None = None
         if config.snapshots is not None:
             self._schedule = SnapshotSchedule(
