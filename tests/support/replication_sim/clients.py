@@ -149,11 +149,12 @@ async def use_limited_token(world: World) -> None:
         world.model.record_possible(history, to_state({secret: secret}))
 
     async def write(secret: str) -> Outcome:
+        await asyncio.sleep(world.rng.choice([0, 0.4]))
         return await change(
             world, cluster, {secret: secret}, "update", api_path(secret), {"data": {"value": secret}}, token
         )
 
-    async with interference(world, cluster, WRITE_CALLS):
+    async with interference(world, cluster, WRITE_CALLS, probability=0.7):
         await asyncio.gather(*map(write, secrets))
 
 

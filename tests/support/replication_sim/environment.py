@@ -27,7 +27,9 @@ from holdfast.cluster.replication import fencing, receiver
 from holdfast.cluster.seal import reencryption, retirement
 from holdfast.common import clock
 from holdfast.core.mounts.paths import Pattern
+from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.core.watch import watches
+from holdfast.engines.database import DatabaseEngine
 from holdfast.server import node
 
 REQUEST_WINDOW_S, REQUESTS_GONE_S = 6, 8
@@ -111,6 +113,8 @@ def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iter
         (Pattern, "compile", _compile_pattern),
         (receiver, "RETRY_DELAY_S", 0.5),
         (fencing, "SIDE_EFFECT_S", 5.0),
+        (rotation, "LATE_S", 15),
+        (DatabaseEngine, "period_s", 3),
         (watches, "PULSE_S", 1.0),
         (node, "overwrite_freed_memory_soon", lambda: None),
         (StateMachine, "request_window_ms", REQUEST_WINDOW_S * 1000),

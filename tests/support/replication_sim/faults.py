@@ -37,12 +37,14 @@ async def start_cluster(world: World, cluster: Cluster) -> None:
 
 
 @asynccontextmanager
-async def interference(world: World, cluster: Cluster, calls: Sequence[str] = ()) -> AsyncIterator[None]:
+async def interference(
+    world: World, cluster: Cluster, calls: Sequence[str] = (), probability: float = 0.35
+) -> AsyncIterator[None]:
     """Inject, with some probability, a fault into a cluster or its primary while the body runs.
 
     calls: the fault strikes at one of the first messages of these calls. Without any, it strikes at a random time.
     """
-    if not world.chance(0.35):
+    if not world.chance(probability):
         yield
         return
     loop, rng = asyncio.get_running_loop(), world.rng

@@ -27,7 +27,7 @@ STEPS: dict[Callable[[World], Awaitable[None]], int] = {
     clients.write_local_secrets: 3,
     clients.create_mount: 2,
     clients.remove_mount: 2,
-    clients.use_limited_token: 2,
+    clients.use_limited_token: 3,
     clients.log_in: 3,
     clients.rotate_static_role: 2,
     watcher.watch: 4,
@@ -151,7 +151,7 @@ async def _set_up(world: World) -> None:
         await write("sys/mounts/database", {"type": "database"})
         connection = {"plugin_name": PLUGIN, "connection_url": "postgresql://database/", "allowed_roles": ["*"]}
         await write("database/config/main", connection)
-        await write("database/static-roles/app", {"db_name": "main", "username": "app", "rotation_period": 15})
+        await write("database/static-roles/app", {"db_name": "main", "username": "app", "rotation_period": 8})
     for mount in world.mounts:
         await clients.put(world, london, mount + "a")
     for cluster in world.clusters[1:]:

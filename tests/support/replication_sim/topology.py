@@ -154,6 +154,8 @@ async def promote(world: World) -> None:
     elif upstream is not None and disaster == "cut":
         isolate_cluster(world, upstream)
     await promote_cluster(world, cluster)
+    if upstream is not None and disaster == "cut" and world.has_static_role and world.chance(0.5):
+        await asyncio.sleep(15)  # both clusters run their periodic work
 
 
 async def demote_cluster(world: World, cluster: Cluster, mode: Mode) -> None:
