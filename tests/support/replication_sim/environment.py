@@ -26,6 +26,7 @@ from holdfast.cluster.raft.timing import Timing
 from holdfast.cluster.replication import fencing, receiver
 from holdfast.cluster.seal import reencryption, retirement
 from holdfast.common import clock
+from holdfast.core.background import periodic
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.core.watch import watches
@@ -115,6 +116,7 @@ def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iter
         (fencing, "SIDE_EFFECT_S", 5.0),
         (rotation, "LATE_S", 15),
         (DatabaseEngine, "period_s", 3),
+        (periodic, "PERIOD_S_MIN", 3.0),
         (watches, "PULSE_S", 1.0),
         (node, "overwrite_freed_memory_soon", lambda: None),
         (StateMachine, "request_window_ms", REQUEST_WINDOW_S * 1000),

@@ -129,18 +129,20 @@ def _states_before_promotion(world: World, cluster: Cluster, held: str, followed
 
 
 async def _send_promotion(world: World, cluster: Cluster) -> bool:
-    """Return whether `promote` returned. Only a crash or a concurrent change of the role may keep it from doing so."""
-    for _ in range(2):  # the role may change between the choice of the token and the command
+    """Return whether `promote` returned. Only a crash, or being superseded meanwhile, may keep it from doing so."""
+    epoch = cluster.following.epoch
+    for _ in range(3):
         try:
             async with interference(world, cluster):
                 await command_secondary(world, cluster, "promote", {"force": True})
         except (OutcomeUnknown, Unavailable, FailedPrecondition, Conflict) as error:
             world.trace.add(f"    {describe(error)}")
-            if cluster.node is None:
-                return False
             failure: HoldfastError = error
         else:
             return True
+        await asyncio.sleep(0.5)
+        if cluster.node is None or cluster.following is None or cluster.following.epoch != epoch:
+            return False
     raise Violation(f"recovery: {cluster} cannot be promoted: {describe(failure)}")
 
 
