@@ -124,10 +124,20 @@ async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
         and path != ctx.scope.path
         and (ctx.data["recursive"] or path.count("/") == ctx.scope.path.count("/") + 1)
     )
+    paths = [path for path in paths if await _may_learn(ctx, path.removeprefix(ctx.scope.path))]
     if not paths:
         raise NotFound("this namespace has no child namespaces")
     keys = {path.removeprefix(ctx.scope.path): await _to_response(txn, table, path) for path in paths}
     return Response(data={"keys": list(keys), "key_info": keys})
+
+
+async def _may_learn(ctx: HandlerContext, path: str) -> bool:
+    """Return whether the caller may read a descendant namespace, or could find it by listing each of its ancestors."""
+    ancestors = [path[:end] for end, character in enumerate(path[:-1], 1) if character == "/"]
+    for ancestor in ancestors:
+        if not await ctx.allows(Operation.LIST, f"/{ancestor}sys/namespaces/"):
+            return await ctx.allows(Operation.READ, path.removesuffix("/"))
+    return True
 
 
 async def _read(ctx: HandlerContext, tree: StorageView) -> Response:

@@ -93,8 +93,10 @@ class EffectGuard:
         return _describe(effect, detail) or await self._network_denial(routed, effect, report=audit)
 
     async def allows(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
-        """Return whether the caller may send another request, without parameters, to the same mount. Implements
-        `HandlerContext.allows`."""
+        """Return whether the caller may send another request, without parameters, to the same mount or, if the path
+        begins with "/", to the same namespace. Implements `HandlerContext.allows`."""
+        if path.startswith("/"):
+            routed, path = routed._replace(route=msgspec.structs.replace(routed.route, mount_path="")), path[1:]
         access = msgspec.structs.replace(self._access(routed, path, operation), wrap_s=None)
         if not (await self._policy.decide(routed.txn, routed.token, access)).allowed:
             return False

@@ -17,7 +17,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.mounts.router import DeclaredAction, parse_parameters
+from holdfast.core.mounts.router import DeclaredAction, MatchedPath, parse_parameters
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
@@ -318,7 +318,11 @@ class ActionRunner:
                 raise PermissionDenied("a token with a use limit cannot be used for node operations")
             operation = call.request.operation
             operation = Operation.UPDATE if operation is Operation.CREATE else operation
-            decisions = await self._admission.decisions(call, txn, known, operation, sudo=sudo, action=action)
+            spec = call.found.spec.operations.get(operation) if isinstance(call.found, MatchedPath) else None
+            fields = None if spec is None else spec.fields
+            decisions = await self._admission.decisions(
+                call, txn, known, operation, sudo=sudo, action=action, fields=fields
+            )
             if not call.namespace_path.scope.is_root or call.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:

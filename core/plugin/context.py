@@ -160,7 +160,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     make_password: generates a password from one of the namespace's password policies.
     elsewhere: runs a read-only subrequest on another mount.
     allows: returns whether the caller's policies and the network rules allow an operation on another path of this
-        mount, for handlers that filter their results.
+        mount, for handlers that filter their results. A path that begins with "/" is relative to the namespace.
     effects: the effects that the operation declares.
     check_effect: implements `authorize` and `permits`; None outside a node, where only `allows` is consulted.
     longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
@@ -225,11 +225,13 @@ class HandlerContext(msgspec.Struct, frozen=True):
                 f"permission denied: {advice}; {denial}" if advice else f"permission denied: {denial}"
             )
 
-    async def permits(self, effect: Effect, captures: Mapping[str, str]) -> bool:
-        """Return whether `authorize` would succeed, without auditing the effect. For filtering results."""
-        return not await self._denial(
-            EffectRequest(effect, effect.operation, self._check_of(effect), captures), audit=False
-        )
+    async def permits(self, effect: Effect, captures: Mapping[str, str], check: Check | None = None) -> bool:
+        """Return whether `authorize` would succeed, without auditing the effect. For filtering results.
+
+        check: replaces the check that the operation declares.
+        """
+        request = EffectRequest(effect, effect.operation, check or self._check_of(effect), captures)
+        return not await self._denial(request, audit=False)
 
     def _check_of(self, effect: Effect) -> Check:
         for declared in self.effects:

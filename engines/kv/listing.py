@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator
 from functools import partial
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.effects import Effect
+from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.names import scan, select_page
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import NotFound
@@ -50,7 +50,7 @@ class NameFilter:
     async def may_use(self, name: str) -> bool:
         """Return whether the caller may read the secret or, for a folder, list it."""
         if name.endswith("/"):
-            return await self._ctx.allows(Operation.LIST, self._lists.path({"path": self.path(name)}))
+            return await self._ctx.permits(self._lists, {"path": self.path(name)}, Check.GRANTED)
         return await self._ctx.allows(Operation.READ, self._reads + self.path(name))
 
     def path(self, name: str) -> str:

@@ -112,6 +112,16 @@ async def test_a_recursive_list_shows_only_names_that_the_caller_may_learn(
     assert sorted(listed["keys"]) == expected
 
 
+async def test_a_recursive_list_has_met_the_conditions_of_its_own_rule_in_every_folder() -> None:
+    node = await start()
+    await put(node, "a/b/c")
+    app = await token(node, rule("secret/metadata/*", "list", 'min_wrapping_ttl = "1m"'))
+    request = node.request("list", "secret/metadata/", {"recursive": True}, token=app, wrap_ttl_s=60)
+    wrapped = (await node.core.handle(request)).wrap_info
+    assert wrapped is not None
+    assert (await node.ask("update", "sys/wrapping/unwrap", token=wrapped["token"]))["keys"] == ["a/b/c"]
+
+
 async def test_a_detailed_list_reveals_no_hidden_name_in_its_cursor(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await start()
     monkeypatch.setattr(detailed_list, "SCANNED_MAX", 2)
@@ -396,6 +406,19 @@ async def test_periodic_work_is_audited_and_obeys_a_denial_for_everyone() -> Non
 
 
 # --- namespaces
+
+
+@pytest.mark.parametrize(
+    ("extra", "nested"),
+    [("", []), (rule("a/sys/namespaces/", "list"), ["a/x/"]), (rule("sys/namespaces/b/*", "read"), ["b/x/"])],
+)
+async def test_a_recursive_list_shows_only_namespaces_that_the_caller_may_learn(extra: str, nested: list[str]) -> None:
+    node = await start()
+    for path in ("sys/namespaces/a", "sys/namespaces/b", "a/sys/namespaces/x", "b/sys/namespaces/x"):
+        await node.ask("update", path)
+    app = await token(node, rule("sys/namespaces/", "list"), extra)
+    listed = await node.ask("list", "sys/namespaces/", {"recursive": True}, token=app)
+    assert sorted(listed["keys"]) == sorted(["a/", "b/", *nested])
 
 
 async def test_only_paths_that_need_no_token_reveal_that_a_namespace_exists() -> None:
