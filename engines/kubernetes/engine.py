@@ -266,6 +266,13 @@ class KubernetesEngine:
         ttl_s = role.token_max_ttl if capped else ttl_s
         if 0 < ttl_s < _TOKEN_S_MIN:
             raise InvalidArgument("the ttl of a Kubernetes token must be at least ten minutes", field="ttl")
+        limit_s = min(role.token_max_ttl or ctx.longest_ttl_s, ctx.mount_max_ttl_s or ctx.longest_ttl_s)
+        if role.service_account_name and limit_s < _TOKEN_S_MIN:
+            raise InvalidArgument(
+                "a token of an existing service account cannot be revoked and is valid for at least ten minutes: raise"
+                " token_max_ttl and the mount's max_lease_ttl",
+                field="ttl",
+            )
         account = self._account(ctx, role, namespace)
         audiences = ctx.data["audiences"] or role.token_default_audiences
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector

@@ -369,3 +369,17 @@ async def test_a_namespace_of_kubernetes_is_a_name(namespace: str) -> None:
     rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
     with pytest.raises(InvalidArgument, match="name of a namespace"):
         await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": namespace})
+
+
+@pytest.mark.parametrize(
+    ("path", "parameter"), [("sys/mounts/kubernetes/tune", "max_lease_ttl"), ("kubernetes/roles/web", "token_max_ttl")]
+)
+async def test_a_kubernetes_token_does_not_outlive_a_maximum_ttl(path: str, parameter: str) -> None:
+    written = {
+        "config": {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "x"},
+        "roles/web": {"allowed_kubernetes_namespaces": "shop", "service_account_name": "reader"},
+    }
+    rig = await MountedRig(KubernetesEngine(FakeCluster())).begin(written)
+    await rig.ask("update", path, {parameter: "5m"})
+    with pytest.raises(InvalidArgument, match="at least ten minutes"):
+        await rig.ask("update", "kubernetes/creds/web")
