@@ -320,18 +320,24 @@ class _AwsRejected(NothingDone):
 
 def _delete_if_exists(iam: Any, removal: str, **arguments: Any) -> bool:
     """Call a delete operation, and return whether the entity was found."""
-    with _ignore_not_found():
+    try:
         _call(iam, removal, **arguments)
-        return True
-    return False
+    except _AwsRejected as error:
+        if error.code != _NOT_FOUND:
+            raise
+        return False
+    return True
 
 
 def _retry_until_propagated(step: Callable[[], T]) -> T:
     """Run a step on a new user, and retry for a few seconds while IAM does not find an entity."""
     for _ in range(_ATTEMPTS - 1):
-        with _ignore_not_found():
+        try:
             return step()
-        time.sleep(_PAUSE_S)
+        except _AwsRejected as error:
+            if error.code != _NOT_FOUND:
+                raise
+            time.sleep(_PAUSE_S)
     return step()
 
 

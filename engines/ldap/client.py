@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
@@ -187,7 +187,7 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
             connection = ldap3.Connection(
                 server,
                 config.bind_name,
-                password.encode(),  # ldap3 would normalize a string
+                cast("Any", password.encode()),  # ldap3 would normalize a string; its type stubs omit bytes
                 receive_timeout=timeout_s,
                 raise_exceptions=True,
                 auto_referrals=False,
