@@ -83,7 +83,7 @@ class FileDevice:
 
 
 class _Settings:
-    """The parsed options. Sizes are in bytes and ages in seconds, with 0 for no limit."""
+    """The parsed options of a `file` audit device. Sizes are in bytes and ages in seconds, with 0 for no limit."""
 
     def __init__(self, options: Mapping[str, str], node_id: str) -> None:
         value = parse(options, _OPTIONS)

@@ -60,7 +60,7 @@ class HttpDevice:
 
 
 class _Settings:
-    """The parsed options."""
+    """The parsed options of an `http` audit device."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         value = parse(options, _OPTIONS)

@@ -34,7 +34,7 @@ _FACILITIES = (
     *("NTP", "SECURITY", "CONSOLE", "CLOCK"),
     *(f"LOCAL{number}" for number in range(8)),
 )
-"""The facilities, indexed by their codes (RFC 5424, table 1)."""
+"""The syslog facilities, indexed by their codes (RFC 5424, table 1)."""
 
 _INFORMATIONAL = 6
 
@@ -69,7 +69,7 @@ class SyslogDevice:
 
 
 class _Settings:
-    """The parsed options."""
+    """The parsed options of a `syslog` audit device."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         value = parse(options, _OPTIONS)

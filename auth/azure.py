@@ -113,7 +113,7 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role. `_ROLE` describes the fields."""
+    """A role of the `azure` auth method: the managed identities that may log in. `_ROLE` describes the fields."""
 
     bound_service_principal_ids: tuple[str, ...] = ()
     bound_group_ids: tuple[str, ...] = ()

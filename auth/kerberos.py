@@ -105,7 +105,7 @@ class _LdapSettings(Settings[Groups]):
     """`config/ldap`. Vault has the token parameters here, so this path and `config` share one set of them."""
 
     async def find(self, view: StorageView) -> Groups | None:
-        """Return the stored record with the current token parameters."""
+        """Return the stored LDAP configuration with the mount's current token parameters."""
         groups, config = await super().find(view), await _SETTINGS.find(view)
         return groups if groups is None or config is None else msgspec.structs.replace(groups, params=config.params)
 

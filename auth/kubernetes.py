@@ -110,7 +110,7 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role. `_ROLE` describes the fields."""
+    """A role of the `kubernetes` auth method: the service accounts that may log in. `_ROLE` describes the fields."""
 
     bound_service_account_names: tuple[str, ...] = ()
     bound_service_account_namespaces: tuple[str, ...] = ()

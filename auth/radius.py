@@ -182,7 +182,7 @@ def accepted(server: Server, name: str, password: str) -> str:
 
 
 _USER_NAME = 1
-"""The attribute's number, by which pyrad returns bytes."""
+"""The number of the RADIUS User-Name attribute. pyrad returns raw bytes for an attribute requested by number."""
 
 
 _ATTRIBUTES = """

@@ -138,7 +138,7 @@ def measure(folder: Path, plan: Plan) -> tuple[Machine, Results]:
 
 
 def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Sequence[Figures]) -> list[Target]:
-    """Pair each result that has a target with that target."""
+    """Pair each benchmark result with its performance target, if it has one."""
     sequential, concurrent, read = runs[0], runs[1], runs[2]
     without, during = around
     return [

@@ -133,7 +133,7 @@ class _Run:
         return finished
 
     def finish(self) -> LoadResult:
-        """Wait for the outstanding responses and return the result."""
+        """Wait for the outstanding responses and return the result of the load run."""
         deadline = time.perf_counter() + RESPONSE_TIMEOUT_S
         while self.in_flight and time.perf_counter() < deadline:
             for number in self.wait(_POLL_S):

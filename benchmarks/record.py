@@ -1,4 +1,4 @@
-"""The raw results as stored in a file. Everything in a report is computed from them."""
+"""The raw benchmark results as stored in a file. Everything in a report is computed from them."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class Series:
 
     @property
     def operations(self) -> int:
-        """The total over all rounds."""
+        """The workload's measurements, accumulated over all its rounds."""
         return sum(round_.done.operations for round_ in self.rounds)
 
     @property
@@ -87,7 +87,7 @@ class Series:
 
     @property
     def latencies(self) -> Histogram:
-        """The total over all rounds."""
+        """The workload's measurements, accumulated over all its rounds."""
         return sum((round_.done.latencies for round_ in self.rounds), Histogram())
 
     @property
@@ -191,7 +191,7 @@ class Scale:
 
 @dataclass(frozen=True)
 class Record:
-    """The contents of a results file."""
+    """The contents of a benchmark results file."""
 
     comparison: Comparison | None = None
     scale: Scale | None = None

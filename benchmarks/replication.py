@@ -33,7 +33,7 @@ _PARTS = 5
 
 @dataclass
 class Site:
-    """One of the two clusters."""
+    """One of the two clusters of the replication benchmark."""
 
     cluster: LocalCluster
     shares: tuple[str, ...]

@@ -64,7 +64,7 @@ def _figures(step: Step) -> dict[str, float]:
 
 
 FIRST = 10_000
-"""The baseline number of secrets."""
+"""The number of secrets in the small cluster that larger ones are compared with."""
 
 _ONCE, _AGAIN = 500, 1000
 """The number of secrets that each round reads cold, and the size of the hot set that all rounds read and write."""

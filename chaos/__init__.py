@@ -1,1 +1,1 @@
-"""The chaos harness: real node processes, real faults, and a check of what clients saw. See DESIGN.md."""
+"""The chaos harness: runs node processes, injects faults, and checks the responses that clients received."""

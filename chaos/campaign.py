@@ -47,7 +47,7 @@ Say = Callable[[str], object]
 
 
 class Campaign(msgspec.Struct, frozen=True, kw_only=True):
-    """The schema of campaign.json. began: ISO 8601. folders: the report folders, next to that file."""
+    """The schema of campaign.json, which records a set of chaos runs. began: ISO 8601. folders: their report folders."""
 
     command: str
     seed: int
@@ -119,7 +119,7 @@ class _Running:
     told: bool = False
 
     def hurry(self, number: int) -> None:
-        """Send the signal on the first call, and SIGKILL on later calls."""
+        """Send a termination signal to the run's process on the first call, and SIGKILL on later calls."""
         self.send(signal.SIGKILL if self.told else number)
         self.told, self.end_s = True, time.monotonic() + KILL_AFTER_S
 

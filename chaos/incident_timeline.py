@@ -15,14 +15,14 @@ from holdfast.chaos.history import MONITOR, NEMESIS, RUNNER, Entry
 
 
 class Moment(NamedTuple):
-    """A corresponding event in the run. time_ns: None for a remark without a time."""
+    """The event of a chaos run that corresponds to an event of the real incident. time_ns: None if untimed."""
 
     text: str
     time_ns: int | None = None
 
 
 Finder = Callable[[Sequence[Entry]], Moment | None]
-"""Returns None if the event did not happen."""
+"""Searches a run's history for the counterpart of an incident's event. Returns None if it did not happen."""
 
 
 @dataclass(frozen=True)

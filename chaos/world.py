@@ -31,7 +31,7 @@ class Node(Protocol):
     node_id: str
     directory: Path
     environment: dict[str, str]
-    """Added to the environment at the next start, for faults that need a preloaded library."""
+    """Variables added to the node's environment at its next start, for faults that need a preloaded library."""
     prefix: list[str]
     """A command prefix for the next start, applied after `place`, for resource limits and mounts."""
     daemon: list[str]
@@ -175,7 +175,7 @@ class World:
     facts: dict[str, Any] = field(default_factory=dict)
     stopping: threading.Event = field(default_factory=threading.Event)
     draws: Iterator[int] = field(default_factory=itertools.count)
-    """A counter that gives each random choice of the nemesis its own stream."""
+    """A counter that gives each random choice of the fault injector its own random stream."""
 
     def rng(self, *labels: str) -> Random:
         """Return the random stream for these labels."""

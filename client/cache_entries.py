@@ -14,7 +14,7 @@ AGE_MAX_S = 86_400.0
 
 
 class Key(NamedTuple):
-    """A cache key."""
+    """The key of a cached KV secret."""
 
     mount: str
     path: str
@@ -130,7 +130,7 @@ class Entries:
 
 
 def own(secret: KvSecret, *, flat: bool = False) -> KvSecret:
-    """Return a copy that the caller may modify."""
+    """Return a copy of a cached secret that the caller may modify."""
     copy = object.__new__(KvSecret)  # bypass the constructor, half the cost of a cache hit
     copy.__dict__.update(secret.__dict__, data=dict(secret.data or ()) if flat else _copied(secret.data))
     return copy

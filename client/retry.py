@@ -26,7 +26,7 @@ class Effect(enum.Enum):
     """The consequences of retrying a call."""
 
     READ = "read"
-    """Has no side effects, so it can always be retried."""
+    """The call has no side effects, so it can always be retried."""
     GIVING = "giving"
     """May issue a lease. Attempts in the first minute share a request ID and so issue only one; later retries are still
     allowed.
@@ -36,9 +36,9 @@ class Effect(enum.Enum):
     other node is tried while the first may still respond.
     """
     WRITE = "write"
-    """Idempotent, because every attempt carries the same request ID."""
+    """The call is idempotent, because every attempt carries the same request ID."""
     ONCE = "once"
-    """Not idempotent, so it is retried only if it certainly had no effect."""
+    """The call is not idempotent, so it is retried only if it certainly had no effect."""
 
 
 class Verdict(enum.Enum):

@@ -24,7 +24,7 @@ BATCH_BYTES_MAX = 1024 * 1024
 """The limits of one batch, in lines and bytes. A single line may exceed the byte limit."""
 
 WAITING_MAX = 2048
-"""The limit of the queue. While a receiver hangs, the entries of abandoned requests stay queued."""
+"""The most entries that may be queued. While a receiver hangs, the entries of abandoned requests stay queued."""
 
 REST_S = 0.2
 """How long entries fail immediately after a connection failure, in seconds."""

@@ -69,7 +69,7 @@ _OLDER: Mapping[str, tuple[str, Field]] = {
         ),
     ),
 }
-"""Deprecated parameter names."""
+"""The deprecated names of AppRole role parameters."""
 
 _FIELDS: Mapping[str, Field] = {
     "role_id": _ID,

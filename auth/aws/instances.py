@@ -67,7 +67,7 @@ def paths() -> Sequence[PathSpec]:
 
 
 async def load_instance_entry(view: StorageView, instance_id: str) -> Seen | None:
-    """Load an instance's entry."""
+    """Load an EC2 instance's entry in the identity access list."""
     return await find(view, f"instances/{instance_id}", Seen)
 
 

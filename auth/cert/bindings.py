@@ -43,7 +43,7 @@ _CLIENT = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role. `engine.ROLE` describes the fields."""
+    """A role of the `cert` auth method: a trusted certificate and constraints on clients. See `engine.ROLE`."""
 
     certificate: str = ""
     allowed_names: tuple[str, ...] = ()
@@ -276,4 +276,6 @@ _OF_AUTHORITIES = (
     .may_be_present(x509.KeyUsage, _ANY, _signs)
 )
 _OF_CLIENTS = verification.ExtensionPolicy.permit_all().may_be_present(x509.ExtendedKeyUsage, _ANY, _for_clients)
-"""The rules of TLS libraries. Private CAs often omit the further extensions that browsers require."""
+"""The X.509 extension rules for client certificates, as lenient as those of TLS libraries. Private CAs often omit the
+further extensions that browsers require.
+"""

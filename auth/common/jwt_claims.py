@@ -15,7 +15,7 @@ from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
-"""Only asymmetric algorithms are supported."""
+"""The supported JWT signature algorithms, all of which are asymmetric."""
 
 NAME_BYTES_MAX = 512
 """The length limit of the user claim."""

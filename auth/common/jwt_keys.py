@@ -89,7 +89,7 @@ def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
 
 
 def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
-    """Fetch the OIDC discovery document. Blocks. Raises as `fetched_from` does."""
+    """Fetch the OIDC discovery document. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
     document = fetch_json(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
     if str(document.get("issuer", "")).rstrip("/") != discovery_url.rstrip("/"):
         raise InvalidArgument(

@@ -39,7 +39,7 @@ _SINCE_0_3: Mapping[str, Field] = {
         default=False,
     ),
 }
-"""The parameters that need feature level 0.3."""
+"""The LDAP parameters that can be set only once the cluster's feature level is 0.3."""
 
 _DIRECTORY: Mapping[str, Field] = {
     "url": Text(
@@ -96,7 +96,7 @@ def retained_parameters(directory: Directory) -> dict[str, Any]:
 
 
 def directory_response(directory: Directory) -> dict[str, Any]:
-    """Return the response fields. Vault's clients expect `userattr` in lower case."""
+    """Return the LDAP configuration as response fields. Vault's clients expect `userattr` in lower case."""
     return {**retained_parameters(directory), "userattr": directory.userattr.lower(), "deny_null_bind": True}
 
 

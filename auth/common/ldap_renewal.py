@@ -23,7 +23,7 @@ _ACCOUNT, _HAS_PASSWORD = "ldap_account", "ldap_has_password"
 
 
 def account_facts(person: Person) -> dict[str, str]:
-    """Return what a renewal compares with the directory."""
+    """Return the account properties to record at login, which a token renewal compares with the LDAP directory."""
     facts = {_ACCOUNT: person.alias.lower(), _HAS_PASSWORD: "true" if person.has_password else ""}
     return {name: value for name, value in facts.items() if value}
 

@@ -126,12 +126,12 @@ def authenticate_user(directory: Directory, name: str, password: str) -> Person 
 
 
 def look_up(directory: Directory, name: str) -> Person | None:
-    """Look up a user who has been authenticated in another way. Raises as `recognise` does."""
+    """Look up a user who has been authenticated in another way. Raises Unavailable if no server can be reached."""
     return _query_with_failover(directory, name, None)
 
 
 def canonical_name(directory: Directory, name: str) -> str:
-    """Resolve a user name before its password is tried; "" if it has no canonical name. Raises as `recognise`."""
+    """Resolve a user name to its canonical name, or "", before its password is tried. Raises Unavailable."""
     person = _query_with_failover(directory, name, None, alias_only=True)
     return "" if person is None else person.alias.lower()
 
@@ -307,7 +307,7 @@ def _identify(ldap3: Any, connection: Any, directory: Directory, name: str, entr
 
 
 def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
-    """Return everything about an entry. The result does not depend on which of the entry's names was used."""
+    """Return a user's names, groups and account status. The result is the same for each of the user's names."""
     person = _identify(ldap3, connection, directory, name, entry)
 
     def is_own(candidate: str) -> bool:

@@ -46,7 +46,7 @@ def is_normalized(name: str) -> bool:
 
 
 async def load(view: StorageView, path: str) -> Entry | None:
-    """Load an entry. Returns None if it does not exist or the name is invalid."""
+    """Load a user's or group's policy mapping. Returns None if it does not exist or the name is invalid."""
     try:
         return await find(view, path, Entry)
     except InvalidArgument:

@@ -125,7 +125,6 @@ class Records(ABC, Generic[T]):
         return record
 
     def put(self, view: StorageView, name: str, record: T) -> None:
-        """Store a record."""
         view.put(f"{self.folder}/{name}", msgspec.msgpack.encode(record))
 
     async def _exists(self, ctx: HandlerContext, view: StorageView) -> bool:

@@ -47,10 +47,10 @@ class Calls(Protocol):
     """Builds encoded requests for one server's API. `number` identifies a secret in `sample_secrets.py`."""
 
     def get(self, number: int) -> Call:
-        """Read the current version."""
+        """Build a request that reads a secret's current version."""
 
     def put(self, number: int) -> Call:
-        """Write a new version."""
+        """Build a request that writes a new version of a secret."""
 
     def get_many(self, numbers: Sequence[int]) -> Call:
         """Read several secrets with one request. Raises NotOffered."""

@@ -136,7 +136,7 @@ def _get(headers: Headers, number: int) -> Call:
 
 
 def _chain_reads(headers: Headers, numbers: Sequence[int]) -> Call | None:
-    """Return a chain of sequential reads."""
+    """Return a request that reads the first secret, chained to requests that read the others in turn."""
     if not numbers:
         return None
     return replace(_get(headers, numbers[0]), patient=True, then=lambda _response: _chain_reads(headers, numbers[1:]))

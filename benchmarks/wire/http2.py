@@ -49,7 +49,7 @@ def _integer(value: int, prefix_bits: int) -> bytes:
 
 
 class _Status(NamedTuple):
-    """The `failure` and `again` fields of a response."""
+    """The status of a response: why it failed (empty on success), and whether the failure is retryable."""
 
     failure: str
     again: bool = False

@@ -15,7 +15,7 @@ from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workl
 from holdfast.benchmarks.workloads.streams import connected
 
 READS_PER_S = 40.0
-"""The read rate if the plan sets none."""
+"""The background reads per second if the load plan sets no rate."""
 
 LOGINS = 64
 """The number of concurrent logins. Retryable failures are retried."""

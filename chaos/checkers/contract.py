@@ -52,14 +52,14 @@ class Checker(Protocol):
     def name(self) -> str: ...
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:
-        """Return whether the property held."""
+        """Return a verdict on whether the checked property held throughout the run."""
 
 
 class Measure(Protocol):
-    """Computes one value for the report."""
+    """Computes one figure for a chaos run's report, such as the length of an outage."""
 
     @property
     def name(self) -> str: ...
 
     def measure(self, entries: Sequence[Entry], evidence: Evidence) -> float | int | str | None:
-        """Return the value, or None if there is nothing to measure."""
+        """Compute the figure from the run's history, or return None if there is nothing to measure."""

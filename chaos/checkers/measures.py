@@ -1,4 +1,4 @@
-"""The measures shown in a report."""
+"""The figures in a chaos run's report: outage length, time to seal, error counts and latencies."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ WRITES = ("write", "cas", "audited", "lease")
 
 @dataclass(frozen=True)
 class Figure:
-    """A measure defined by a function of the history."""
+    """A figure in a run's report, computed by a function of the run's history."""
 
     name: str
     of: Callable[[Sequence[Entry]], float | int | str | None]

@@ -1,4 +1,4 @@
-"""Faults that must cause neither an election nor a seal."""
+"""Checks that a fault causes neither a leader election nor a sealed node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.chaos.history import MONITOR, NEMESIS, Entry
 
 @dataclass(frozen=True)
 class NoElection:
-    """From the first injection of this fault to the end of the run, no node reports a new term."""
+    """Checks that no node reports a new Raft term from the first injection of a fault to the end of the run."""
 
     fault: str
     name: str = "no-election"

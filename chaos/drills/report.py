@@ -35,7 +35,7 @@ class Record:
         return next((step for step in self.incident.steps if step.name not in self.reached), None)
 
     def wrong(self) -> list[LoggedCommand]:
-        """Return the commands that were rejected or failed."""
+        """Return the operators' commands that were rejected or failed during the drill."""
         return [typed for typed in self.typed if typed.error]
 
 

@@ -44,7 +44,7 @@ class NamespaceHost(ABC):
 
     @property
     def capabilities(self) -> frozenset[str]:
-        """The combined capabilities of the host and the machine."""
+        """The fault injection features of this network environment, with those of the machine's installed tools."""
         return self.own | machine_capabilities()
 
     @property

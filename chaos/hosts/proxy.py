@@ -42,7 +42,7 @@ class ProxyHost:
 
     @property
     def capabilities(self) -> frozenset[str]:
-        """The combined capabilities of the host and the machine."""
+        """The fault injection features of the TCP relay, with those of the machine's installed tools."""
         return self.own | machine_capabilities()
 
     @property

@@ -24,7 +24,7 @@ import sys
 from collections.abc import Sequence
 
 SANDBOX_ENV_VAR = "HOLDFAST_CHAOS_ENCLOSED"
-"""Set in the environment of the command."""
+"""The environment variable that tells a command that it runs in the sandbox."""
 
 EXIT_UNAVAILABLE = 125
 """The exit status if the namespaces cannot be created."""
@@ -35,7 +35,7 @@ PR_SET_PDEATHSIG = 1
 
 
 class SandboxUnavailable(Exception):
-    """This machine does not allow the namespaces."""
+    """This machine does not allow creating the Linux namespaces that the sandbox needs."""
 
 
 def command(argv: Sequence[str]) -> list[str]:

@@ -45,12 +45,12 @@ class NetnsHost(NamespaceHost):
     _capturing: HelperProcess | None = None
 
     def close(self) -> None:
-        """Stop the capture."""
+        """Stop capturing network traffic."""
         if self._capturing is not None:
             self._capturing.close()
 
     def apply(self, state: LinkState) -> None:
-        """Cut exactly these links."""
+        """Replace the nftables rules so that exactly the given links are cut."""
         if state.quality:
             raise HostError("the host netns cannot delay or lose packets; use vswitch")
         pairs = ", ".join(sorted(f"{self.address(a)} . {self.address(b)}" for a, b in state.cut))
@@ -74,7 +74,7 @@ class NetnsHost(NamespaceHost):
 
 
 NAMES = ("netns", "vswitch", "proxy")
-"""In the order of preference."""
+"""The names of the hosts (the network environments that nodes run in), in order of preference."""
 
 _HOSTS: dict[str, type[NetnsHost | VswitchHost | ProxyHost]] = {
     "netns": NetnsHost,

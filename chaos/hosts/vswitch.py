@@ -20,7 +20,7 @@ from holdfast.chaos.hosts.tools import run
 
 SIOCETHTOOL = 0x8946
 OFFLOADS = {"receive checksum": 0x15, "checksum": 0x17, "scatter": 0x19, "TSO": 0x1F, "GSO": 0x24, "GRO": 0x2C}
-"""ETHTOOL_S*: from linux/ethtool.h."""
+"""The ETHTOOL_S* commands of linux/ethtool.h that switch checksum and segmentation offloads."""
 
 
 class VswitchHost(NamespaceHost):
@@ -45,7 +45,7 @@ class VswitchHost(NamespaceHost):
         self._state = LinkState()
 
     def apply(self, state: LinkState) -> None:
-        """Send the state to the switch."""
+        """Send the cut and impaired links to the switch process."""
         self._state = state
         self._send_line(message(state))
 

@@ -90,7 +90,7 @@ class _Laptop:
         self.read_response()
 
     def send_line(self, line: object) -> None:
-        """Send a line."""
+        """Send a line to the client process."""
         assert self.process.stdin is not None
         self.process.stdin.write(json.dumps(line) + "\n")
         self.process.stdin.flush()

@@ -31,7 +31,7 @@ class WallClock:
             control.write_bytes(bytes(_CONTROL.size))
 
     def variables(self) -> dict[str, str]:
-        """Return the environment variables that the library reads."""
+        """Return the environment variables that configure the preloaded clock library."""
         return {"HOLDFAST_CLOCK_CONTROL": str(self._control.resolve())}
 
     def loaded(self) -> bool:

@@ -1,4 +1,4 @@
-"""The fault interface."""
+"""The interface of the faults that chaos scenarios inject and heal."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ class DiskShim:
             self._control.write_bytes(bytes(_CONTROL.size))
 
     def variables(self) -> dict[str, str]:
-        """Return the environment variables that the library reads."""
+        """Return the environment variables that configure the preloaded disk library."""
         return {
             "HOLDFAST_DISK_ROOT": str(self.root),
             "HOLDFAST_DISK_CONTROL": str(self._control.resolve()),

@@ -23,7 +23,7 @@ from holdfast.chaos.world import World
 MIB = 1024 * 1024
 
 FILLER_FILE = "filling"
-"""The name of the filler file in a data directory."""
+"""The name of the file that fills a node's data directory to simulate a full disk."""
 
 
 def prepare_disks(world: World) -> None:

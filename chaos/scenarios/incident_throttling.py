@@ -139,7 +139,7 @@ class EverythingStarts:
 
 
 def invariants(*, at_once: bool) -> Sequence[Checker]:
-    """Return the invariants of a throttling scenario."""
+    """Return the checkers that a rate limiting scenario must pass."""
     return (
         EverythingStarts(at_once),
         Linearizable(),

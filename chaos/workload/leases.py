@@ -19,7 +19,7 @@ from holdfast.chaos.world import World
 from holdfast.client import Client, errors
 
 PLUGIN = {"plugins": ["holdfast.core.plugin.conformance.leasing:LeaseEngine"]}
-"""The node configuration that loads the engine."""
+"""The node configuration that loads the test secrets engine that issues the leases."""
 
 MOUNT = "leasing"
 ROLE = "short"

@@ -23,7 +23,7 @@ from holdfast.client import CachedKv, Client, errors
 Kind = Literal["naive", "patient"]
 
 REFUSALS = "rate_limit_refusals"
-"""The fact that holds the number of requests rejected by the nodes' rate limits."""
+"""The key in the run's recorded facts for the number of requests that the nodes' rate limits rejected."""
 
 PREFIX = "rollout"
 _STACK_BYTES = 512 * 1024

@@ -32,7 +32,7 @@ _TRUTH = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": F
 
 
 def text(value: Any) -> str:
-    """Parse a string."""
+    """Parse a setting's value as a string."""
     if not isinstance(value, str):
         raise InvalidValue("a string")
     return value
@@ -104,7 +104,7 @@ class Blocks:
             ) from None
 
     def top(self) -> Block:
-        """Return the top-level block."""
+        """Return the whole configuration file as one block, which contains the top-level settings."""
         return Block(self, "", "", self._body, 0)
 
     def refuse(self, at: int | None, what: str) -> None:
@@ -119,7 +119,7 @@ class Blocks:
 
 
 class Block:
-    """One block. `label` is the string after its name. `ends` rejects every setting that was not read."""
+    """One block of the agent's configuration file. `label` is the string after its name, as in `sink "file" {}`."""
 
     def __init__(self, blocks: Blocks, name: str, label: str, body: Body, at: int) -> None:
         self._blocks = blocks
@@ -179,7 +179,7 @@ class Block:
         return {item.key: _plain(item.value) for item in body.items}
 
     def refuse(self, what: str) -> None:
-        """Record an error in this block."""
+        """Record a configuration error at this block's position."""
         self._blocks.refuse(self._at, f"{self._name}: {what}")
 
     def ends(self, *harmless: str) -> None:

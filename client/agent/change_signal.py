@@ -16,12 +16,10 @@ class ChangeSignal:
         self._queue: SimpleQueue[None] = SimpleQueue()
 
     def set(self) -> None:
-        """Set the event."""
         if self._queue.empty():
             self._queue.put(None)
 
     def clear(self) -> None:
-        """Clear the event."""
         with contextlib.suppress(Empty):
             for _ in range(self._queue.qsize()):
                 self._queue.get_nowait()

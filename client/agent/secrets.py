@@ -173,7 +173,7 @@ class Secrets:
 
     @property
     def due_s(self) -> float:
-        """The clock time at which `begin` next has work to do."""
+        """The clock time at which a cached secret is next due to be renewed or read again."""
         return min((entry.due_s for entry in self._cache.values()), default=self._clock() + self._interval_s)
 
     def forget_leases(self) -> None:
@@ -300,7 +300,7 @@ class Watches:
         self._watched: dict[tuple[str, tuple[str, ...]], _Stop] = {}
 
     def watch(self, places: set[tuple[str, str]]) -> None:
-        """Watch exactly these secrets."""
+        """Watch exactly the given secrets for changes, and stop watching all others."""
         names: dict[str, list[str]] = {}
         for mount, name in sorted(places):
             names.setdefault(mount, []).append(name)

@@ -108,7 +108,7 @@ def _loop(*bounds: int) -> Sequence[int]:
 
 def _arithmetic(operate: Callable[[Any, Any], Any]) -> Function:
     def calculate(second: Any, first: Any) -> Any:
-        """Apply the operator with the piped value as its left operand."""
+        """Apply a template's arithmetic function, with the piped value as its left operand."""
         try:
             return operate(first, second)
         except (TypeError, ZeroDivisionError):

@@ -50,7 +50,7 @@ def rekey_init(
 
 
 def rekey_status() -> Call[RekeyStatus]:
-    """Build the call that reads the status of the operation in progress."""
+    """Build the call that reads the status of the rekey or root token generation in progress."""
     return _SERVICE.call("RekeyStatus", _rekey, Effect.READ)
 
 
@@ -87,7 +87,7 @@ def root_init(otp: str, pgp_key: str) -> Call[RootStatus]:
 
 
 def root_status() -> Call[RootStatus]:
-    """Build the call that reads the status of the operation in progress."""
+    """Build the call that reads the status of the rekey or root token generation in progress."""
     return _SERVICE.call("GenerateRootStatus", _root, Effect.READ)
 
 

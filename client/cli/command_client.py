@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Output(enum.Enum):
-    """The form in which a request is printed instead of being sent."""
+    """The form in which a request is printed instead of being sent: a curl command or a policy."""
 
     CURL = "curl"
     POLICY = "policy"

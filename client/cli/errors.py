@@ -110,7 +110,7 @@ def show_usage(error: click.ClickException, chosen: Format) -> str:
 
 
 class Screen(Protocol):
-    """The output methods of `App`."""
+    """The methods with which a command prints its output. `App` implements them."""
 
     def show(self, value: object, text: Callable[[], str]) -> None: ...
 

@@ -31,7 +31,7 @@ class CloudSelection:
     text_field: str = "value"
 
     def has(self, name: str) -> bool:
-        """Return whether a secret is selected."""
+        """Return whether a secret is selected for migration."""
         return name.startswith(self.prefix) and not any(fnmatchcase(name, pattern) for pattern in self.exclude)
 
     @property

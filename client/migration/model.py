@@ -126,7 +126,7 @@ def digest(data: Mapping[str, Any] | None) -> bytes:
 
 
 def without_gaps(numbers: Sequence[int]) -> Iterator[int]:
-    """Yield the last run of consecutive numbers, in descending order."""
+    """Yield the last run of consecutive version numbers, in descending order."""
     expected = numbers[-1] if numbers else 0
     for number in reversed(numbers):
         if number != expected:

@@ -50,7 +50,7 @@ class Selection:
         return (self.covers(folder) or f"{self.path}/".startswith(folder)) and not self.excludes(folder.rstrip("/"))
 
     def has(self, path: str) -> bool:
-        """Return whether a secret is selected."""
+        """Return whether a secret is selected for migration."""
         return (self.covers(path) or path == self.path) and not self.excludes(path)
 
     def excludes(self, path: str) -> bool:

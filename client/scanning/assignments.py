@@ -36,7 +36,7 @@ class _Pattern(NamedTuple):
 
 
 _ELEMENT = _Pattern(re.compile(rf"<{_NAME}>(?=[^<\s])"), _PART)
-"""<password>value</password>"""
+"""Matches a secret in an XML element: <password>value</password>."""
 
 _LISTED = _Pattern(
     re.compile(
@@ -47,7 +47,7 @@ _LISTED = _Pattern(
 """name: PASSWORD followed by value: …, as in container specs; <add key="Password" value="…"/>"""
 
 _ARGUMENTS = _Pattern(re.compile(rf"(?<=\w)\([ \t]?[\"']{_NAME}[\"'], {{0,4}}(?=[\"'])"), _STRING, word_ok=False)
-"""define("PASSWORD", "value"), put("password", "value"), getenv("PASSWORD", "value")"""
+"""Matches a secret in call arguments: define("PASSWORD", "value"), getenv("PASSWORD", "value")."""
 
 _VARIABLE = _Pattern(
     re.compile(rf"\bvariable\s+\"{_NAME}\"\s{{0,9}}\{{[^{{}}]{{0,500}}?\bdefault\s{{0,40}}=\s{{0,9}}(?=\")"), _STRING
@@ -65,7 +65,7 @@ _CODE: Sequence[_Pattern] = (
     _ARGUMENTS,
     _ELEMENT,
 )
-"""name = "value", name: str = "value", {"name": "value"}, ["name"] => 'value', "Server=db;Password=value"."""
+"""Matches a secret in source code: name = "value", {"name": "value"}, "Server=db;Password=value"."""
 
 _SETTINGS: Sequence[_Pattern] = (
     _Pattern(re.compile(rf"(?<![\w.]){_NAME}[\"']?{_GAP}{_SIGN}{_GAP}(?=[^\s=])"), _WORD),
@@ -75,7 +75,7 @@ _SETTINGS: Sequence[_Pattern] = (
     _VARIABLE,
     _ELEMENT,
 )
-"""Also `password: value`, `ENV PASSWORD value` and `--password value`."""
+"""Matches a secret in a settings file, including `password: value`, `ENV PASSWORD value` and `--password value`."""
 
 _NETRC: Sequence[_Pattern] = (_Pattern(re.compile(r"\b(?P<name>password)\s{1,40}"), _WORD),)
 

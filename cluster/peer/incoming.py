@@ -40,7 +40,7 @@ class Incoming:
 
     @property
     def sessions(self) -> Mapping[tuple[str, Kind], Session]:
-        """The live sessions."""
+        """The open incoming sessions from peers."""
         return self._sessions
 
     def every(self) -> list[Session]:
@@ -148,7 +148,7 @@ class RaftInbox:
         self._counters = counters
 
     def session_made(self, session: Session) -> None:
-        """Do nothing."""
+        """Do nothing: a new Raft session needs no setup."""
 
     def session_frame(self, session: Session, payload: bytes) -> None:
         """Pass a message to consensus."""

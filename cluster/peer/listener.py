@@ -25,7 +25,7 @@ _PAUSE_S = 0.1  # after a failed accept: usually the process is out of file desc
 
 
 class Listener:
-    """The peer port."""
+    """Listens on the port for node-to-node traffic, and limits the number of unauthenticated connections."""
 
     def __init__(
         self,

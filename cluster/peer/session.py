@@ -35,15 +35,15 @@ class Outbox:
 
     @property
     def end(self) -> int:
-        """The position at which the next piece will begin."""
+        """The offset in the outgoing stream at which the next queued bytes will begin."""
         return self.taken + self.size
 
     def fits(self, length: int) -> bool:
-        """Return whether `length` more bytes fit."""
+        """Return whether `length` more bytes fit in the send queue."""
         return self.size == 0 or self.size + length <= self._limit
 
     def append(self, *pieces: bytes) -> None:
-        """Queue pieces."""
+        """Append byte strings to the send queue."""
         self._pieces += pieces
         self.size += sum(map(len, pieces))
 
@@ -81,7 +81,9 @@ OPENING_BYTES_MAX = 2048
 
 
 class Opening(enum.Enum):
-    """The first byte of the accepting end's opening frame. The rest is its lineage, which only consensus interprets."""
+    """The first byte of the accepting node's opening frame. The rest is the node's history of quorum recoveries (its
+    lineage), which only consensus interprets.
+    """
 
     WELCOME = b"\x00"
     NOT_A_MEMBER = b"\x01"

@@ -1,4 +1,4 @@
-"""The limits of the peer network. Every queue, wait and count between nodes is bounded (law 6)."""
+"""The limits of the peer network. Every queue, wait and count between nodes is bounded."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ NAME_LENGTH_MAX = 100
 
 
 class Call(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A request. `timeout_ms` is what is left of the caller's time."""
+    """A request to another node. `timeout_ms` is the time that remains until the caller's deadline."""
 
     id: CallId
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=NAME_LENGTH_MAX)]
@@ -36,7 +36,7 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Failure(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The error the handler raised, by its reason in the one error tree."""
+    """The error that a call's handler raised, identified by the `reason` of its HoldfastError class."""
 
     id: CallId
     reason: str
@@ -47,11 +47,11 @@ class Failure(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
     @classmethod
     def of(cls, call_id: int, error: HoldfastError) -> Failure:
-        """`error` as it travels."""
+        """Convert an error to the message that is sent to the caller."""
         return cls(call_id, error.reason, error.message, error.field, error.retry_after_ms, error.details)
 
     def error(self) -> HoldfastError:
-        """The error as its caller sees it."""
+        """Convert the message back to the error that the caller raises."""
         return from_wire(
             self.reason, self.message, field=self.field, retry_after_ms=self.retry_after_ms, details=self.details
         )
@@ -63,7 +63,7 @@ _answers: msgspec.msgpack.Decoder[Reply | Failure] = msgspec.msgpack.Decoder(Rep
 
 
 def encode_message(message: Call | Cancel | Reply | Failure) -> bytes:
-    """A message as a frame's payload."""
+    """Encode a message as a frame's payload."""
     return _encoder.encode(message)
 
 

@@ -30,7 +30,7 @@ class AutopilotDriver:
 
     @property
     def config(self) -> AutopilotConfig:
-        """The configuration in effect."""
+        """The autopilot configuration in effect."""
         return self._journal.configurations.current.autopilot or self._default
 
     def observe(self, leadership: Leadership, now_s: float) -> dict[str, ServerView]:

@@ -111,7 +111,7 @@ class FollowerComparison:
             self._agreed = agreed
 
     def due(self, applied: int) -> int:
-        """Return the latest sampled index that can be reported, or 0."""
+        """Return the latest log index at which the leader sampled its state and this node can report its own, or 0."""
         return max((index for index in self._wanted if index <= applied), default=0)
 
     def compare(self, own: StateMark) -> None:
@@ -122,7 +122,7 @@ class FollowerComparison:
 
     @property
     def agreed_index(self) -> int:
-        """The index at which to compare."""
+        """The log index of the latest state digest on which a majority agrees, at which this node compares its own."""
         return self._agreed.index
 
 

@@ -17,7 +17,7 @@ import msgspec
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch
 
 DIGEST_BYTES = 16
-"""BLAKE2b-128."""
+"""The size of a log entry's digest, which is BLAKE2b-128."""
 
 ORIGIN_DIGEST = bytes(DIGEST_BYTES)
 """The digest before entry 1, the same in every log."""

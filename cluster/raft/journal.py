@@ -240,7 +240,7 @@ class Journal(LogEntries, JournalInterface):
 
     @property
     def announced(self) -> Restart | None:
-        """The restart that was announced and is neither completed nor cancelled."""
+        """The new start of the log, while a snapshot installation is announced but neither completed nor cancelled."""
         return self._restart
 
     def announce_restart(self, restart: Restart) -> None:
@@ -250,7 +250,7 @@ class Journal(LogEntries, JournalInterface):
         self._puts[_RESTART] = msgspec.msgpack.encode(restart)
 
     def give_up_restart(self) -> None:
-        """Cancel the announced restart because the state was not replaced."""
+        """Cancel the announced snapshot installation, because the state was not replaced."""
         self._restart = None
         self._puts.pop(_RESTART, None)
         self._deletes[_RESTART] = None
@@ -273,7 +273,7 @@ class Journal(LogEntries, JournalInterface):
 
     @property
     def dirty(self) -> bool:
-        """Whether there are unwritten changes."""
+        """Whether the log, term or vote has changes that are not written to disk yet."""
         return bool(self._puts or self._deletes) or self._meta_changed
 
     @property

@@ -50,7 +50,7 @@ class LogCompactor:
 
     @property
     def held(self) -> int:
-        """The last index passed to `held_by_all`."""
+        """The log index that the leader last reported as durable on all members."""
         return self._held_by_all
 
     def step(self) -> None:

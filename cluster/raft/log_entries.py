@@ -12,7 +12,7 @@ from holdfast.cluster.raft.entries import Entry, Position, position
 
 
 class LogEntries:
-    """The base and all entries after it. `Journal` adds persistence."""
+    """The Raft log entries that have not been compacted, in memory. `Journal` adds persistence."""
 
     def __init__(self) -> None:
         self._base = Position()
@@ -21,11 +21,11 @@ class LogEntries:
         self._ends: list[int] = []
         self._trimmed_bytes = 0
         self.last_index = 0
-        """The index of `last`."""
+        """The index of the last log entry, or of the last compacted entry if the log is empty."""
 
     @property
     def base(self) -> Position:
-        """The position below the first entry."""
+        """The log position before the first retained entry: the last entry that was compacted, or index 0."""
         return self._base
 
     @property

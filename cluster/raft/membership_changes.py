@@ -88,7 +88,7 @@ class MemberChanges:
         return self._waiting.pop(index, None)
 
     def fail(self, error: Callable[[], HoldfastError]) -> None:
-        """Fail all waiters."""
+        """Fail every caller that is waiting for a membership change."""
         waiting, self._waiting = self._waiting, {}
         for on_done in waiting.values():
             on_done(error())

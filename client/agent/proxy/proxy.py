@@ -180,7 +180,7 @@ class Proxy:
         return ProxyResponse(200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in))
 
     def _clear(self, request: Request) -> ProxyResponse:
-        """`{"type": "all" | "request_path" | "token" | "token_accessor" | "lease", "value": ..., "namespace": ...}`"""
+        """Handle a request to clear the lease cache: entirely, or by request path, token, token accessor or lease."""
         if self._cache is None or request.method not in ("POST", "PUT"):
             return ProxyResponse(200)
         body = _object(request.body)  # an invalid body yields no type

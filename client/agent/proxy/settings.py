@@ -17,9 +17,9 @@ class AutoAuthTokenMode(Enum):
 
     NEVER = "never"
     MISSING = "missing"
-    """Requests without a token."""
+    """The agent's token is added only to requests that have no token."""
     ALWAYS = "always"
-    """All requests, replacing any token of their own."""
+    """The agent's token is used for all requests, replacing any token of their own."""
 
 
 @dataclass(frozen=True)

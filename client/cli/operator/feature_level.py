@@ -65,7 +65,7 @@ def raise_(app: App, level: int | None) -> None:
 
 @contextmanager
 def _explaining_old_leader() -> Iterator[None]:
-    """The leader serves this path, and releases before 0.3.0 do not have it."""
+    """Explain the error from a leader older than release 0.3.0, which lacks the feature level path."""
     try:
         yield
     except (NotFound, Unimplemented):

@@ -20,11 +20,11 @@ class OperationToken:
         self._logical = client.logical
 
     def root_status(self) -> RootStatus:
-        """Return the status of the current attempt."""
+        """Return the status of the DR operation token generation in progress."""
         return _status(self._logical.read(f"{_PATH}/attempt").data)
 
     def root_init(self, *, otp: str = "", pgp_key: str = "") -> RootStatus:
-        """Start an attempt."""
+        """Start generating a DR operation token."""
         parameters = {name: value for name, value in (("otp", otp), ("pgp_key", pgp_key)) if value}
         return _status(self._logical.write(f"{_PATH}/attempt", parameters).data)
 
@@ -33,7 +33,7 @@ class OperationToken:
         return _status(self._logical.write(f"{_PATH}/update", {"key": share, "nonce": nonce}).data)
 
     def root_cancel(self) -> RootStatus:
-        """Cancel the current attempt."""
+        """Cancel the DR operation token generation in progress."""
         return _status(self._logical.delete(f"{_PATH}/attempt").data)
 
 
