@@ -189,7 +189,7 @@ def _resource(claims: Mapping[str, Any]) -> Mapping[str, str]:
 
 
 async def _located(ctx: HandlerContext, view: StorageView, config: Config, metadata: Mapping[str, str]) -> str:
-    """Return the location of a virtual machine or scale set. Raises Refused or Unavailable."""
+    """Return the location of a virtual machine or scale set. Raises LoginRejected or Unavailable."""
     if not all(getattr(config, name) for name in _LOCATES):
         raise LoginRejected(
             f"bound_locations needs access to Azure Resource Manager: write {', '.join(_LOCATES)} to config"
@@ -239,7 +239,7 @@ def _plain(url: str) -> str:
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
-    """Raise Refused unless the role accepts the identity."""
+    """Raise LoginRejected unless the role accepts the identity."""
     principals = role.bound_service_principal_ids
     if principals and metadata["oid"].lower() not in _lower(principals) and principals != ("*",):
         raise LoginRejected("the identity does not match bound_service_principal_ids")

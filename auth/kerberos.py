@@ -187,7 +187,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None:
-    """Add a ticket to the cluster-wide replay cache. Raises Refused for a replay."""
+    """Add a ticket to the cluster-wide replay cache. Raises LoginRejected for a replay."""
     ends = (int(ctx.now.timestamp()) // USED_S + 2) * USED_S  # entries last between one and two times USED_S
     for at in (ends, ends - USED_S):
         if await view.get(f"used/{at}-{known_by}") is not None:

@@ -187,7 +187,7 @@ def _issuer(token: str) -> Any:
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
-    """Raise Refused unless the role accepts the service account."""
+    """Raise LoginRejected unless the role accepts the service account."""
     if not _matches_any(role.bound_service_account_names, metadata["service_account_name"]):
         raise LoginRejected("the service account does not match bound_service_account_names")
     if _matches_any(role.bound_service_account_namespaces, metadata["service_account_namespace"]):

@@ -47,7 +47,7 @@ Say = Callable[[str], object]
 
 
 class Campaign(msgspec.Struct, frozen=True, kw_only=True):
-    """The schema of campaign.json, which records a set of chaos runs. began: ISO 8601. folders: their report folders."""
+    """The record of a set of chaos runs in campaign.json. began: ISO 8601. folders: their report folders."""
 
     command: str
     seed: int

@@ -20,7 +20,7 @@ _PART = re.compile(rf"({_NUMBER})({'|'.join(UNIT_S)})")
 _WHOLE = re.compile(rf"(?:{_PART.pattern})+")
 
 _CHARS_MAX = 256
-"""Long enough for every unit once, each with the longest number."""
+"""The maximum length of a duration string: enough for every unit once, each with the longest number."""
 
 
 def parse_seconds(text: str, *, bare: bool = True) -> Decimal | None:

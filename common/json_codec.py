@@ -25,17 +25,17 @@ DEPTH_MAX = 100
 """The nesting limit of objects and arrays, because parsers recurse."""
 
 MANY_VALUES = 4096
-"""Up to this many values take a few milliseconds at most. A node handles more in a worker thread."""
+"""The most JSON values that a node handles on its event loop (a few milliseconds); more go to a worker thread."""
 
 VERY_MANY_VALUES = 65_536
-"""Up to this many values take a few megabytes, and one call into C handles them in about 15 ms."""
+"""The most JSON values to handle in one call into C, which takes about 15 ms and a few megabytes."""
 
 _SCALARS_PER_C_CALL = 64
-"""Few, because the longest integer takes 0.3 ms."""
+"""How many JSON scalars one call into C handles. Few, because the longest integer takes 0.3 ms."""
 
 _INTEGER_LIMIT = 10**4300
 _LONG_INTEGER = 10**255
-"""From here on it matters that converting between an integer and its digits takes quadratic time."""
+"""The size from which an integer counts as expensive, because converting it to digits takes quadratic time."""
 
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 _SURROGATE_ESCAPE = re.compile(rb"\\u[dD]")
@@ -130,7 +130,7 @@ def number(text: str) -> float:
 
 
 _DECODER = json.JSONDecoder(parse_float=number)
-"""Created once: `json.loads` with options creates a decoder for each call."""
+"""The shared JSON decoder. It is created once: `json.loads` with options creates a decoder for each call."""
 
 
 def _decoder_for(data: bytes, decoder: json.JSONDecoder) -> json.JSONDecoder:
@@ -437,7 +437,7 @@ def is_expensive(data: bytes) -> bool:
 
 
 def estimate_values(data: bytes) -> int:
-    """Return the estimate that `is_expensive` compares with its limit."""
+    """Estimate the cost of parsing a JSON text, as a number of values."""
     long_digits = 256 * data.translate(_DIGITS_TO_ZERO).count(b"0" * 256)
     return sum(map(data.count, b",[{")) + long_digits // 4
 

@@ -22,7 +22,7 @@ METADATA_ADDRESSES = ("fd00:ec2::254", "fd00:ec2::23", "fd20:ce::254", "100.100.
 
 _LOCAL_NAMES = ("localhost", "metadata.google.internal", "metadata.goog")
 _LOCAL_ADDRESSES = ("127.0.0.1", "::1", "169.254.169.254", "169.254.170.2", "169.254.170.23")
-"""Listed for SDKs, some of which do not understand networks in no_proxy."""
+"""Local addresses that bypass the proxy, listed singly because some SDKs do not understand networks in no_proxy."""
 
 _VARIABLE = "HOLDFAST_NODE_PROXY"
 _STANDARD_VARIABLES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy", "grpc_proxy", "no_grpc_proxy")

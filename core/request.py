@@ -265,9 +265,9 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     lease: requests a lease. `pipeline/postprocess.py` replaces it with `lease_id`, `lease_duration_s` and `renewable`.
     wrap_info: describes the wrapping token that replaces a wrapped response.
     login: requests a token, which `auth` then describes.
-    login_at: the origin of a login that began in an earlier request (`LoginAt`). For system engines only.
-    resume: requests that the core run an approved request (`Waiting`). For system engines only.
-    granted: an approved action (an encoded `Waiting`), for the node that will run it.
+    login_at: the origin of a login that began in an earlier request (`LoginOrigin`). For system engines only.
+    resume: requests that the core run an approved request (`PendingRequest`). For system engines only.
+    granted: an approved action (an encoded `PendingRequest`), for the node that will run it.
     refusal: an error to return after the handler's writes are committed, e.g. after counting a wrong code. The rest of
         the response is then ignored. The error is PermissionDenied, or FailedPrecondition if `status` is set.
     raw: replaces `data`. It is a separate field so that stored user data can never be mistaken for a raw body.

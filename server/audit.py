@@ -83,7 +83,7 @@ class Auditing:
         self.devices.sealed(reason)
 
     async def stop(self) -> None:
-        """Wait for pending tasks, then close the devices."""
+        """Wait for pending audit events, then close the audit devices."""
         while self._tasks:
             await asyncio.wait(set(self._tasks))
         await self.devices.close()

@@ -25,7 +25,7 @@ EXPIRY_WARNING = timedelta(days=30)
 """How long before a certificate expires the node starts to log warnings."""
 
 LOOK_S = 12 * 3600.0
-"""Seconds between expiry checks."""
+"""The interval between checks of the node's TLS certificates for expiry, in seconds."""
 
 log = structlog.stdlib.get_logger(__name__)
 

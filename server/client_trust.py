@@ -73,7 +73,7 @@ class ClientTrust:
         consensus.subscribe(self._applied)
 
     def replaced(self) -> None:
-        """Schedule an update because the whole state was replaced."""
+        """Schedule an update of the trusted client CAs, because the whole state was replaced."""
         self._changed.set()
 
     async def rest(self, pause_s: float) -> None:

@@ -39,7 +39,7 @@ class DiskRoom:
         self.low_members: frozenset[str] = frozenset()
 
     def update(self, available_bytes: int, reserve_bytes: int) -> bool:
-        """Record a measurement. Return whether `low` changed."""
+        """Record a measurement of free disk space. Return whether the node crossed its reserve in either direction."""
         before, self.available_bytes = self.low, available_bytes
         self.low = available_bytes < (reserve_bytes * (BACK - 1) if before else 0)
         return self.low != before

@@ -52,7 +52,7 @@ class FeatureLevelManager:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """The path `sys/feature-level`."""
+        """Return the system mount that serves `sys/feature-level`."""
         level = Integer(
             "The new level. Default: the highest that the leader supports.", minimum=1, maximum=NEWEST_LEVEL.value
         )

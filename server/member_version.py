@@ -7,7 +7,7 @@ from holdfast.server.forwarding import call_member
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 _CALL = "replication.knows"
-"""Named by release 0.2.0, which replies with no bytes. Release 0.1.0 does not implement it."""
+"""The peer call for a member's feature level. Release 0.2.0 replies with no bytes, and 0.1.0 lacks the call."""
 
 
 def serve_supported_level(calls: PeerCalls) -> None:

@@ -28,7 +28,7 @@ _MCL_CURRENT, _MCL_FUTURE, _MCL_ONFAULT = 1, 2, 4  # sys/mman.h
 _CAP_IPC_LOCK = 1 << 14  # linux/capability.h
 
 OVERWRITE_DELAYS_S = (2.0, 10.0, 30.0)
-"""When the passes after the first one begin."""
+"""The delays after sealing at which freed memory is overwritten again, in seconds."""
 
 STEP_PAUSE_S = 0.001
 LARGE_STEP_BLOCKS = 8192
@@ -37,7 +37,7 @@ SMALL_BYTES_MAX = 512
 """Python's own allocator serves objects up to this size, in classes of 16 bytes; malloc the rest."""
 
 SMALL_BLOCKS = 8000
-"""How many blocks of each class are overwritten."""
+"""How many freed blocks of each size class of Python's allocator are overwritten after sealing."""
 
 KEY_SIZE_MAX, KEY_BLOCKS = 128, 48_000
 """The size classes that can hold keys get more blocks, because a newly started node has more of them free."""

@@ -127,7 +127,7 @@ class Node:
         self._hsm = None if config.hsm is None else Hsm(config.hsm, memory=memory)
         self._plugins = plugins.load(config.plugins, self._hsm)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
-        """Resolved when the node must stop immediately (law 7, fail stop)."""
+        """Resolved when the node must stop immediately (fail-stop)."""
 
         self._open_data_folder()
         self._connect_peers()

@@ -31,7 +31,7 @@ class VersionHistory:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for `sys/version-history`."""
         listing = OperationSpec(_list, "List the versions, oldest first.")
         path = PathSpec(
             "", {Operation.LIST: listing, Operation.READ: listing}, "The Holdfast versions that have run as leader."

@@ -1,4 +1,4 @@
-"""The unit of change: one request's writes to the replicated state, as ciphertext (laws 1 and 3).
+"""The unit of change: one request's writes to the replicated state, as ciphertext.
 
 A Batch is built on the leader, replicated through the log, and applied atomically on every replica. It contains no
 timestamp, no encryption key and no plaintext.

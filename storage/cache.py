@@ -20,7 +20,7 @@ SEALED_MAX = 16_384
 """The maximum number of records cached in their encrypted form. The oldest is evicted first."""
 
 _SEALED_BYTES_MAX = 1024
-"""The maximum size of such a record, which limits that cache to 20 MiB."""
+"""The maximum size of a record that is cached in its encrypted form, which limits that cache to 20 MiB."""
 
 
 class Watch:

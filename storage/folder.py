@@ -22,7 +22,7 @@ MARK = "holdfast-store"
 """The marker file that identifies a directory as a Holdfast store."""
 
 FORMAT = b"holdfast store, format 1\n"
-"""The content of the marker file."""
+"""The content of the marker file that identifies a directory as a Holdfast store."""
 
 _CONFIG = "rocksdict-config.json"
 

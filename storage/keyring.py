@@ -86,7 +86,7 @@ class Keyring:
     __slots__ = ("_ciphers", "_keys", "_names", "_retained", "_retained_wrapping_keys", "_wrapping")
 
     def __init__(self, keys: _Keys, wrapping: Wrapping = _UNDER_ROOT_KEY) -> None:
-        """Use `generate`, `rotated` or `unwrap`."""
+        """Create a keyring from its keys. Callers use `generate`, `rotated` or `unwrap` instead."""
         assert keys.well_formed()
         self._wrapping = wrapping
         self._retained_wrapping_keys: set[bytes] = set()

@@ -1,4 +1,4 @@
-"""Lists the encrypted segments directly below a prefix, without any encryption key (law 2).
+"""Lists the encrypted segments directly below a prefix, without any encryption key.
 
 Segments are length-prefixed, so none is a prefix of another, and one seek skips a child's whole subtree.
 """

@@ -71,7 +71,7 @@ class RocksStore:
     """A Store in a directory, created with `open`. Only `sync` and `flush` may run in another thread."""
 
     def __init__(self, database: Rdict, path: Path, lock: BinaryIO) -> None:
-        """Use `open`."""
+        """Wrap an open RocksDB database. Callers use `open` instead."""
         self._database = database
         self._lock = lock
         self._path = path

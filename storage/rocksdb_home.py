@@ -106,7 +106,7 @@ class RocksHome:
 
 
 class RocksCopy:
-    """A checkpoint directory as a StateCopy."""
+    """A point-in-time copy of the state, held in a RocksDB checkpoint directory."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -208,7 +208,7 @@ class RocksReception:
 
 
 class RocksStaging(RocksReception):
-    """A reception whose files are written by the store itself."""
+    """A staging directory for a replacement state, whose files RocksDB writes itself instead of receiving them."""
 
     def open(self) -> RocksStore:
         self._made = True

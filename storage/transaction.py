@@ -1,4 +1,4 @@
-"""Transactions: one request's reads and writes by plaintext path, which become one encrypted Batch (laws 1 and 3).
+"""Transactions: one request's reads and writes by plaintext path, which become one encrypted Batch.
 
 A transaction serves one attempt at one request. After a conflict, the retry starts a new one.
 """

@@ -69,7 +69,7 @@ class Transport(Protocol):
     async def send(self, lines: Sequence[bytes]) -> None:
         """Send lines, given without newlines. Returns once they are delivered, as far as the transport can tell.
 
-        Raises Refused if the receiver certainly stored none of them, and OSError if the outcome is unknown.
+        Raises BatchRejected if the receiver certainly stored none of them, and OSError if the outcome is unknown.
         """
         ...
 
@@ -227,7 +227,7 @@ class Sender:
             self._chain.start_new_chain()
 
     async def _settle(self) -> None:
-        """Send the pending lines, retrying once if an old connection is broken. Raises Refused or OSError."""
+        """Send the pending lines, retrying once if an old connection is broken. Raises BatchRejected or OSError."""
         if not self._unsettled:
             return
         clock = asyncio.get_running_loop().time

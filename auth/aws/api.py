@@ -54,7 +54,7 @@ class Instance(msgspec.Struct, frozen=True):
 
 
 def instance(access: Access, instance_id: str) -> Instance:
-    """Look up a running instance. Raises Refused if there is none, or Unavailable."""
+    """Look up a running instance. Raises LoginRejected if there is none, or Unavailable."""
 
     def find(client: Any) -> Instance:
         matches = [
@@ -82,7 +82,7 @@ def instance(access: Access, instance_id: str) -> Instance:
 
 
 def role_of(access: Access, profile_arn: str) -> str:
-    """Return the ARN of the role in an instance profile. Raises Refused or Unavailable."""
+    """Return the ARN of the role in an instance profile. Raises LoginRejected or Unavailable."""
     name = profile_arn.rpartition("/")[2]
 
     def find(client: Any) -> str:
@@ -93,7 +93,7 @@ def role_of(access: Access, profile_arn: str) -> str:
 
 
 def principal(access: Access, who: principals.Name) -> tuple[str, str]:
-    """Return the full ARN and the unique ID of a user or role. Raises Refused or Unavailable."""
+    """Return the full ARN and the unique ID of a user or role. Raises LoginRejected or Unavailable."""
 
     def find(client: Any) -> tuple[str, str]:
         if who.kind == "user":

@@ -97,7 +97,7 @@ class Client(Redacted, frozen=True, kw_only=True):
     iam_endpoint: str = ""
 
     def access(self, service: str, region: str = "") -> Access:
-        """Return the endpoint and credentials for EC2 or IAM. Raises Refused if they are not configured."""
+        """Return the endpoint and credentials for EC2 or IAM. Raises LoginRejected if they are not configured."""
         name = "endpoint" if service == "ec2" else "iam_endpoint"
         where = getattr(self, name)
         if not (where and self.access_key and self.secret_key):
@@ -219,7 +219,7 @@ async def certificates(view: StorageView) -> Sequence[str]:
 
 
 async def access(view: StorageView, service: str, account: str, region: str = "") -> Access:
-    """Return the endpoint and credentials for EC2 or IAM in an account. Raises Refused if they are not configured."""
+    """Return the endpoint and credentials for EC2 or IAM in an account. Raises LoginRejected if not configured."""
     config = await CLIENT.find(view) or Client()
     own, other = config.access(service, region), await _ACCOUNTS.load(view, account)
     if other is None:

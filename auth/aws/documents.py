@@ -28,7 +28,7 @@ class Document(msgspec.Struct, frozen=True, rename="camel"):
 
 
 def verify_document(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:
-    """Verify the document in a login's parameters against AWS's PEM certificates, and return it. Raises Refused."""
+    """Verify the document in a login's parameters against AWS's certificates, and return it. Raises LoginRejected."""
     if not certificates:
         raise LoginRejected("no AWS certificates are configured: write those of your regions to config/certificate")
     try:

@@ -274,7 +274,7 @@ async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
 async def _fetch_running_instance(
     ctx: HandlerContext, view: StorageView, role: Role, instance_id: str, region: str, account: str
 ) -> api.Instance:
-    """Look up a running instance in EC2 and check it against the account and the role. Raises Refused."""
+    """Look up a running instance in EC2 and check it against the account and the role. Raises LoginRejected."""
     if not instance_id.startswith("i-"):
         raise LoginRejected("the identity is not an EC2 instance")
     ec2 = await configuration.access(view, "ec2", account, region)
@@ -301,7 +301,7 @@ async def _fetch_running_instance(
 
 
 def _check_principal(role: Role, arn: str, user_id: str) -> None:
-    """Raise Refused unless the principal matches the role's bound principals, if it has any."""
+    """Raise LoginRejected unless the principal matches the role's bound principals, if it has any."""
     patterns = role.bound_iam_principal_arn
     if not patterns or user_id in role.bound_ids:
         return

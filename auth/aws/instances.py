@@ -83,7 +83,7 @@ async def admit(
     lifetime_s: int,
     random_bytes: Callable[[int], bytes],
 ) -> str:
-    """Record an instance's login, and return the nonce if one was generated. Raises Refused.
+    """Record an instance's login, and return the nonce if one was generated. Raises LoginRejected.
 
     given: the client's nonce, "" to disallow reauthentication, or None to generate a nonce.
     once: whether the role disallows reauthentication. moves: whether a restarted instance may log in without its nonce.

@@ -31,7 +31,7 @@ class Name(msgspec.Struct, frozen=True):
 
 
 def parse(arn: str) -> Name:
-    """Parse an ARN. Raises Refused unless it is a user's or a role's; the account root, for example, is rejected."""
+    """Parse an ARN. Raises LoginRejected unless it is a user's or a role's; an account root is rejected."""
     match = _FORM.fullmatch(arn)
     if match is None:
         raise LoginRejected("the principal is neither an IAM user nor a role")

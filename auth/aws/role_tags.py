@@ -90,7 +90,7 @@ class Tag(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read(value: str, key: str) -> Tag:
-    """Verify and parse a tag value. Raises Refused."""
+    """Verify and parse a tag value. Raises LoginRejected."""
     said, _, _ = value.rpartition(":")
     if not hmac.compare_digest(_signed(said, key).encode(), value.encode(errors="surrogatepass")):
         raise LoginRejected("the instance's role tag is missing or was not created for this role")
@@ -106,7 +106,7 @@ def read(value: str, key: str) -> Tag:
 
 
 async def apply_role_tag(view: StorageView, role: Role, instance_id: str, value: str) -> Role:
-    """Return the role as restricted by an instance's tag, or unchanged if it uses no tags. Raises Refused."""
+    """Return the role as restricted by an instance's tag, or unchanged if it uses no tags. Raises LoginRejected."""
     if not role.role_tag:
         return role
     tag = read(value, role.tag_key)
@@ -150,7 +150,7 @@ class Denied(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def _check_taken(view: StorageView, value: str) -> None:
-    """Raise Refused for a tag on the deny list."""
+    """Raise LoginRejected for a tag on the deny list."""
     if await view.get(_deny_list_key(value)) is not None:
         raise LoginRejected("the instance's role tag is in roletag-denylist")
 

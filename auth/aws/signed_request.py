@@ -68,7 +68,7 @@ class Principal(msgspec.Struct, frozen=True):
 
 
 def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collection[str], now: datetime) -> Signed:
-    """Parse and validate the request in a login's parameters. Raises Refused.
+    """Parse and validate the request in a login's parameters. Raises LoginRejected.
 
     server_id: the required value of the server ID header. allowed: additional signed headers.
     """

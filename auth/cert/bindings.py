@@ -65,7 +65,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 class ClientCertificate:
-    """A parsed client certificate and its chain. The constructor raises Refused for a malformed certificate."""
+    """A parsed client certificate and its chain. The constructor raises LoginRejected for a malformed certificate."""
 
     def __init__(self, chain: Sequence[str]) -> None:
         """Parse a PEM chain that begins with the client's certificate."""
@@ -108,7 +108,7 @@ class ClientCertificate:
 
     @property
     def name(self) -> str:
-        """The common name, or else the first SAN. Raises Refused."""
+        """The common name, or else the first SAN. Raises LoginRejected."""
         name = next(iter((*filter(None, [self.common_name]), *self.uris, *self.dns, *self.emails)), "")
         if not name or not name.isprintable() or len(name.encode()) > NAME_BYTES_MAX:
             raise LoginRejected("the certificate has no name, or its name is too long or has control characters")
@@ -142,7 +142,7 @@ def pem_of(certificate: x509.Certificate) -> str:
 def chain_to(
     trusted: Sequence[x509.Certificate], presented: ClientCertificate, now: datetime
 ) -> Sequence[x509.Certificate]:
-    """Verify a client certificate and return its chain up to the role's certificate. Raises Refused."""
+    """Verify a client certificate and return its chain up to the role's certificate. Raises LoginRejected."""
     own = presented.certificate
     ended = not own.not_valid_before_utc <= now <= own.not_valid_after_utc
     try:
@@ -201,7 +201,7 @@ def _verify_chain(
 
 
 def check(role: Role, presented: ClientCertificate) -> None:
-    """Raise Refused unless the certificate has the names and extensions that the role requires."""
+    """Raise LoginRejected unless the certificate has the names and extensions that the role requires."""
     every = (presented.common_name, *presented.dns, *presented.emails)
     for member, names in (
         ("allowed_names", every),

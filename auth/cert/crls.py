@@ -1,6 +1,6 @@
 """The `crls/` paths: certificate revocation lists that are uploaded or fetched periodically.
 
-crls/<name>      a CRL's metadata (`revocation.Listed`)
+crls/<name>      a CRL's metadata (`revocation.CrlMetadata`)
 revoked/<name>   the CRL, in DER
 """
 

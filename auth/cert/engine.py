@@ -203,7 +203,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: ClientCertificate) -> None:
-    """Raise Refused unless the role accepts the client's address and certificate, and the certificate is not
+    """Raise LoginRejected unless the role accepts the client's address and certificate, and the certificate is not
     revoked."""
     check_network(ctx, role.params)
     bindings.check(role, presented)

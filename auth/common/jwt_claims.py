@@ -49,7 +49,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:
-    """Return a JWT's claims if one of the keys verifies its signature. Raises Refused."""
+    """Return a JWT's claims if one of the keys verifies its signature. Raises LoginRejected."""
     if not keys:
         raise LoginRejected("the JWT names a key that is not in the issuer's key set")
     problem = "no key matches the JWT"
@@ -86,7 +86,7 @@ MatchedClaims = Mapping[str, Sequence[str]]
 
 
 def check(role: Role, claims: Mapping[str, Any], issuer: str, now: datetime) -> MatchedClaims:
-    """Validate the times and bound claims of a JWT, and return the values that matched. Raises Refused."""
+    """Validate the times and bound claims of a JWT, and return the values that matched. Raises LoginRejected."""
     _check_times(role, claims, now.timestamp())
     names = ("iss", "sub", "aud", *role.bound_claims)
     return check_bound(role, {name: _claim_strings(claim(claims, name)) for name in names}, issuer)
@@ -149,7 +149,7 @@ def claim(claims: Mapping[str, Any], name: str) -> Any:
 
 
 def groups(role: Role, claims: Mapping[str, Any]) -> tuple[str, ...] | None:
-    """Return the groups in a JWT, or None if the role has no groups_claim. Raises Refused."""
+    """Return the groups in a JWT, or None if the role has no groups_claim. Raises LoginRejected."""
     if not role.groups_claim:
         return None
     names = claim(claims, role.groups_claim)
@@ -163,7 +163,7 @@ def groups(role: Role, claims: Mapping[str, Any]) -> tuple[str, ...] | None:
 
 
 def metadata(role: Role, claims: Mapping[str, Any]) -> dict[str, str]:
-    """Return the token metadata that claim_mappings selects. Raises Refused."""
+    """Return the token metadata that claim_mappings selects. Raises LoginRejected."""
     values = {}
     for name, called in role.claim_mappings.items():
         value = claim(claims, name)
@@ -177,7 +177,7 @@ def metadata(role: Role, claims: Mapping[str, Any]) -> dict[str, str]:
 
 
 def user(role: Role, claims: Mapping[str, Any]) -> str:
-    """Return the value of the user claim. Raises Refused."""
+    """Return the value of the user claim. Raises LoginRejected."""
     value = claim(claims, role.user_claim)
     if not isinstance(value, str) or not value:
         raise LoginRejected("the claim in user_claim is missing, empty or not a string")
@@ -213,7 +213,7 @@ def _claim_strings(value: Any) -> list[str]:
 
 
 def _number(value: Any) -> float:
-    """Return a time claim, or 0 if it is absent. Raises Refused if it is out of range."""
+    """Return a time claim, or 0 if it is absent. Raises LoginRejected if it is out of range."""
     if not isinstance(value, int | float) or isinstance(value, bool):
         return 0.0
     if not abs(value) < TIME_MAX:  # also rejects NaN, which would never expire

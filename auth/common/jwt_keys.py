@@ -125,14 +125,14 @@ def read_public_key(pem: str, field: str = "jwt_validation_pubkeys") -> Any:
 async def verified_claims(
     ctx: HandlerContext, view: StorageView, config: Config, token: str, *, kept: str = "keys"
 ) -> Mapping[str, Any]:
-    """Verify a JWT's signature and return its claims. kept: the storage path of fetched keys. Raises Refused or
+    """Verify a JWT's signature and return its claims. kept: the storage path of fetched keys. Raises LoginRejected or
     Unavailable.
     """
     return claims.verify_jwt(token, await keys_for(ctx, view, config, _key_id(token), kept), config.algorithms)
 
 
 def _key_id(token: str) -> str:
-    """Return the key ID in a JWT's header, or "". The payload is parsed later, during verification. Raises Refused."""
+    """Return the key ID in a JWT's header, or "". The payload is parsed during verification. Raises LoginRejected."""
     try:
         key_id = json.loads(urlsafe_b64decode(token.partition(".")[0] + "==")).get("kid", "")
     except (ValueError, AttributeError, RecursionError):

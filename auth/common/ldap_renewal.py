@@ -29,7 +29,7 @@ def account_facts(person: Person) -> dict[str, str]:
 
 
 def check_active(ctx: HandlerContext, person: Person) -> None:
-    """Raise Refused for an account that is disabled or has expired."""
+    """Raise LoginRejected for an account that is disabled or has expired."""
     if not _is_active(ctx, person):
         raise LoginRejected("the directory marks the account as disabled or expired")
 

@@ -48,7 +48,7 @@ def login_path(
     members: Mapping[str, Field],
     help_: str,
 ) -> PathSpec:
-    """Create a `login` path that has no username in it. told, recognise: as in `logs_in`.
+    """Create a `login` path that has no username in it. Its first two arguments are those of `login_handler`.
 
     These logins are not serialized, because many machines may present the same credential. A single-use credential is
     recorded in storage, so a concurrent second login conflicts and is evaluated again.
@@ -64,6 +64,6 @@ def login_path(
 
 
 def check_network(ctx: HandlerContext, params: TokenParams) -> None:
-    """Raise Refused if the client's address is outside token_bound_cidrs."""
+    """Raise LoginRejected if the client's address is outside token_bound_cidrs."""
     if not contained(ctx.remote_address, params.token_bound_cidrs):
         raise LoginRejected("the client's address is not in token_bound_cidrs")

@@ -116,7 +116,7 @@ class Roles(Records[T]):
                 yield finding
 
     async def admitting(self, ctx: HandlerContext, view: StorageView, name: str) -> T:
-        """Load the role for a login. Raises Refused if it does not exist or excludes the client's address."""
+        """Load the role for a login. Raises LoginRejected if it does not exist or excludes the client's address."""
         role = await self.load(view, name)
         if role is None:
             raise LoginRejected("the role does not exist")
@@ -131,7 +131,7 @@ class Roles(Records[T]):
     ) -> Login | None:
         """Re-evaluate a login for token renewal, with the role that its metadata names. Groups are left unchanged.
 
-        check: raises Refused if the role no longer accepts the identity in the metadata.
+        check: raises LoginRejected if the role no longer accepts the identity in the metadata.
         """
         role = await self.load(view, metadata.get("role", ""))
         try:

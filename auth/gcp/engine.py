@@ -210,7 +210,7 @@ async def _unique_id(view: StorageView, metadata: Mapping[str, str]) -> str:
 async def _verify_claims(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, token: str
 ) -> tuple[Mapping[str, Any], Mapping[str, str]]:
-    """Verify a JWT and return its claims and the login's metadata. Raises Refused.
+    """Verify a JWT and return its claims and the login's metadata. Raises LoginRejected.
 
     For a self-signed JWT, keys are fetched only if the role names the service account explicitly.
     """
@@ -276,7 +276,7 @@ def _audiences(claims: Mapping[str, Any], role: str) -> tuple[str, ...]:
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
-    """Raise Refused unless the role accepts the service account or instance."""
+    """Raise LoginRejected unless the role accepts the service account or instance."""
     inferred = "instance_id" in metadata
     if role.type == "gce" and not inferred:
         raise LoginRejected("the JWT does not identify an instance: request it with format=full")
@@ -295,7 +295,7 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
 async def _check_instance(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, metadata: Mapping[str, str]
 ) -> None:
-    """Raise Refused unless the instance has the role's labels and instance groups. Raises Unavailable."""
+    """Raise LoginRejected unless the instance has the role's labels and instance groups. Raises Unavailable."""
     if not (role.bound_labels or role.bound_instance_groups):
         return
     if config.credentials is None or not config.compute:

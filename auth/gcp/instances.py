@@ -78,7 +78,7 @@ class InstanceRef(NamedTuple):
 
 
 def check(compute: str, token: str, presented: InstanceRef, labels: Sequence[str], groups: Sequence[str]) -> None:
-    """Raise Refused unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
+    """Raise LoginRejected unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
 
     compute: the base URL of the API. Raises Unavailable.
     """

@@ -116,7 +116,7 @@ def sealed(ctx: HandlerContext, config: Config, state: Any) -> str:
 
 
 def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
-    """Decrypt and validate the request's `state` parameter. Raises Refused."""
+    """Decrypt and validate the request's `state` parameter. Raises LoginRejected."""
     try:
         ciphertext = base64.urlsafe_b64decode(ctx.data["state"])
         plain = AESGCM(config.state_key).decrypt(ciphertext[:12], ciphertext[12:], kind.__module__.encode())
@@ -131,7 +131,7 @@ def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
 
 
 async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, state: State) -> str:
-    """Exchange the authorization code for an ID token. Raises Refused or Unavailable."""
+    """Exchange the authorization code for an ID token. Raises LoginRejected or Unavailable."""
     body = {
         "grant_type": "authorization_code",
         "code": ctx.data["code"],

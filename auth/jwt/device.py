@@ -59,7 +59,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
 async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[State, str]:
     """Poll the provider and return the pending login and the ID token.
 
-    Raises FailedPrecondition while authorization is pending, Refused or Unavailable.
+    Raises FailedPrecondition while authorization is pending, LoginRejected or Unavailable.
     """
     state = browser.opened(ctx, config, State)
     url = await _endpoint(ctx, view, config, "token_endpoint")

@@ -48,7 +48,7 @@ _REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not m
 _PEM_BYTES_MAX = 64 * 1024
 
 _SAID = ":said"
-"""The key of `Login.known` that records the login's `claims.Said`, as JSON."""
+"""The key of `Login.known` that records the login's `claims.MatchedClaims`, as JSON."""
 
 _CASE_INSENSITIVE_CLAIMS = ("email", "mail", "preferred_username", "unique_name", "upn", "username")
 """User claims that providers compare case-insensitively. Others, such as sub, are opaque and case-sensitive."""
@@ -287,7 +287,7 @@ def _role_name(value: str, config: Config) -> str:
 
 
 async def _authenticate(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> Login:
-    """Authenticate the request's JWT against a role. Raises Refused."""
+    """Authenticate the request's JWT against a role. Raises LoginRejected."""
     role = await _ROLES.load(view, name)
     if role is None:
         raise LoginRejected("the role does not exist")
@@ -297,7 +297,7 @@ async def _authenticate(ctx: HandlerContext, view: StorageView, config: Config, 
 
 
 async def _verify_claims(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
-    """Verify a JWT's signature and return its claims. Raises Refused."""
+    """Verify a JWT's signature and return its claims. Raises LoginRejected."""
     if not (config.public_keys or config.jwks_url or config.discovery_url):
         raise LoginRejected("the auth method is not configured: write to its path config")
     return await key_source.verified_claims(ctx, view, config, token)

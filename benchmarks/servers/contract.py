@@ -53,19 +53,19 @@ class Calls(Protocol):
         """Build a request that writes a new version of a secret."""
 
     def get_many(self, numbers: Sequence[int]) -> Call:
-        """Read several secrets with one request. Raises NotOffered."""
+        """Read several secrets with one request. Raises UnsupportedFeature."""
 
     def put_many(self, numbers: Sequence[int]) -> Call:
-        """Create several new secrets with one request. Raises NotOffered."""
+        """Create several new secrets with one request. Raises UnsupportedFeature."""
 
     def encrypt_many(self, count: int) -> Call:
-        """Encrypt `count` passwords with one request. Raises NotOffered."""
+        """Encrypt `count` passwords with one request. Raises UnsupportedFeature."""
 
     def list(self, folder: str, names: int) -> Call:
         """List all pages of a folder that contains `names` entries."""
 
     def watch(self, number: int) -> Call:
-        """Watch for changes of a secret. Raises NotOffered."""
+        """Watch for changes of a secret. Raises UnsupportedFeature."""
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
         """Log in with AppRole, then read the secrets in `then_get` sequentially with the new token."""
@@ -92,10 +92,10 @@ class Server(Protocol):
         """Open `count` connections to the leader, or more if `concurrency` concurrent requests need more."""
 
     def connect_everywhere(self, count: int) -> list[Connection]:
-        """Open connections spread over all nodes. Raises NotOffered if only one node serves requests."""
+        """Open connections spread over all nodes. Raises UnsupportedFeature if only one node serves requests."""
 
     def sdk(self) -> ClientConfig:
-        """Return the Python SDK configuration for the leader. Raises NotOffered."""
+        """Return the Python SDK configuration for the leader. Raises UnsupportedFeature."""
 
     def close(self) -> None:
         """Stop any processes that were started for this server."""

@@ -36,7 +36,7 @@ def flipped_bits(
     Healing starts each node, which may reject its files (exit code 70) or recover from its peers. A node that rejects
     its files is rebuilt as an operator would do it: wiped, started and unsealed.
 
-    where: a key of PLACES.
+    where: a key of FILE_PATTERNS.
     rebuild: if false, leave rebuilding to the scenario.
     """
     targets = resolve(world, target)

@@ -26,7 +26,10 @@ class Output(enum.Enum):
 
 
 class CommandClient(Client):
-    """Raises RequestShown for a request that is printed instead of sent, and AnswerWrapped for a wrapped response."""
+    """The CLI's client for commands that may print their request or wrap their response.
+
+    Raises RequestShown for a request that is printed instead of sent, and ResponseWrapped for a wrapped response.
+    """
 
     def __init__(self, config: ClientConfig, output: Output | None, caution: Callable[[str], None]) -> None:
         """Create the client. `caution` is called with each warning in a response."""

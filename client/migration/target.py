@@ -60,7 +60,7 @@ class Target:
         return view
 
     def document(self, document: Document) -> tuple[Outcome, str]:
-        """Copy a configuration object, such as a policy, mount or role. Return the outcome and a note for the report."""
+        """Copy a configuration object, such as a policy, mount or role. Return the outcome and a note."""
         if document.mount:
             serving = self._find_mount(document.mount)
             if serving and (document.kind == "mount" or serving != document.mount):

@@ -1,4 +1,4 @@
-"""The interface between the code that holds keys and the consensus module, which holds none (law 2).
+"""The interface between the code that holds keys and the consensus module, which holds none.
 
 It is narrow and asynchronous and carries only bytes. All code above consensus uses this protocol, so the consensus
 module could run in a separate process and its Raft library could be replaced.

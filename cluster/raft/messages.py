@@ -75,8 +75,9 @@ class PreVoteReply(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Vote(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
-    """RequestVote. `transfer` means that the leader requested this election, so leader stickiness does not apply. The
-    other fields are those of PreVote.
+    """Raft's RequestVote message, with the fields of a pre-vote request (PreVote).
+
+    transfer: the leader requested this election, so voters do not reject it for having a current leader.
     """
 
     term: Count

@@ -218,7 +218,7 @@ class RaftNode:
             self._tick()
 
     def _set_timer(self, machine: Raft) -> None:
-        """Set the timer to fire no later than the machine's next deadline."""
+        """Set the tick timer to fire no later than the Raft algorithm's next deadline."""
         now_s, due_s = self._runtime.monotonic(), machine.due_s
         if due_s <= now_s:  # work that is still overdue after a tick is waiting for an event
             due_s = now_s + self._timing.tick_s
@@ -241,10 +241,10 @@ class RaftNode:
             self._set_timer(machine)
 
     def _guarded(self, step: Callable[[], None]) -> None:
-        """Run one step of the machine and notify the listeners.
+        """Run one step of the Raft algorithm and notify the listeners.
 
-        MalformedMessage propagates to the links. Any other exception stops the node, because an interrupted step leaves
-        the machine in an undefined state.
+        MalformedMessage propagates to the peer connection. Any other exception stops the node, because an interrupted
+        step leaves the Raft state undefined.
         """
         machine = self._machine
         if machine is None or self._ended:
@@ -302,7 +302,7 @@ class RaftNode:
             listener(keys_replaced)
 
     def _running(self) -> Raft:
-        """Return the machine. Raise the Fatal that stopped it, or Unavailable if the node is not running."""
+        """Return the running `Raft` instance. Raise the Fatal that stopped it, or Unavailable if it is not running."""
         if self._fatal is not None:
             raise self._fatal
         if self._stopped:

@@ -60,7 +60,7 @@ class Outbox:
 
     @property
     def due(self) -> bool:
-        """Whether `flush` would do something."""
+        """Whether a log sync must be started or waiting messages can be sent."""
         return not self._syncing and (bool(self._waiting) or self._journal.dirty)
 
     def busy_s(self, now_s: float) -> float:

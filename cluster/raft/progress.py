@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 
 class Mode(enum.Enum):
-    """How entries are sent."""
+    """How the leader sends entries to a follower: probing for the match index, or pipelined."""
 
     PROBE = "probe"
     PIPELINE = "pipeline"

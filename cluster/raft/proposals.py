@@ -12,7 +12,7 @@ from holdfast.cluster.raft.consensus import Outcome
 from holdfast.proto.errors import HoldfastError, NotLeader, OutcomeUnknown, Overloaded
 
 OnDone = Callable[[Outcome | HoldfastError], None]
-"""Called with the outcome, once."""
+"""A callback that receives a proposal's outcome, exactly once."""
 
 
 class Proposal:
@@ -28,7 +28,7 @@ class Proposal:
         self._on_done: OnDone | None = on_done
 
     def resolve(self, result: Outcome | HoldfastError) -> None:
-        """Resolve the waiter; only the first call counts."""
+        """Deliver the proposal's outcome to the caller that waits for it. Only the first call counts."""
         on_done, self._on_done = self._on_done, None
         if on_done is not None:
             on_done(result)
@@ -163,7 +163,7 @@ class Proposals:
         self.fail(queued=lambda: not_leader(leader_id), appended=outcome_unknown)
 
     def fail(self, *, queued: Callable[[], HoldfastError], appended: Callable[[], HoldfastError]) -> None:
-        """Fail all waiters."""
+        """Fail every caller that is waiting for the outcome of a proposal."""
         waiting, self._queue, self._queue_bytes = self._queue, deque(), 0
         entries, self._appended, self._appended_bytes = self._appended, {}, {}
         self.uncommitted_bytes = 0

@@ -17,7 +17,10 @@ from collections.abc import Callable
 from holdfast.cluster.raft.timing import Timing
 
 PENDING_QUESTIONS_MAX = 8
-"""A leader needs two turns of its event loop to reply, and each turn may cause a new question."""
+"""The most ReadIndex requests for proof of quorum contact that may await a response.
+
+A leader needs two iterations of its event loop to reply, and each iteration may cause a new request.
+"""
 
 
 class QuorumContact:
@@ -52,7 +55,7 @@ class QuorumContact:
 
     @property
     def needs_proof(self) -> bool:
-        """Whether contact is still to be proved."""
+        """Whether this follower must still prove that its leader has contact with a quorum."""
         return not self._proved
 
     def question_due(self, now_s: float) -> int | None:
@@ -60,7 +63,7 @@ class QuorumContact:
         return None if self._proved or now_s < self._due_s else self._question
 
     def record_request(self, now_s: float, *, sent: bool) -> None:
-        """Schedule the next attempt after the request was sent or dropped."""
+        """Schedule the next ReadIndex request for proof of quorum contact, after one was sent or dropped."""
         self._due_s = now_s + (self._timing.quorum_timeout_s if sent else self._timing.heartbeat_s)
 
     def owns_request(self, question: int) -> bool:

@@ -257,7 +257,7 @@ class Raft(Chassis):
         return self.applied + self.proposals.added
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        """Implement `Consensus.settled`.
+        """Return a marker of the current log position if no pending proposal writes any of the keys, otherwise None.
 
         Once the term's no-op is applied, all unapplied entries are this leader's own, and later proposals are ordered
         later. Only its pending proposals can therefore precede a new batch.

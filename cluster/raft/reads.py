@@ -18,7 +18,7 @@ OnIndex = Callable[[int | None], None]
 
 
 Key = tuple[str, int]
-"""The requesting node and its request id."""
+"""Identifies a ReadIndex request: the requesting node and its request id."""
 
 QUESTIONS_MAX = 8192
 """Maximum number of requests waiting on a leader. Further requests receive None and are retried."""
@@ -34,16 +34,16 @@ class ReadRounds:
 
     @property
     def has_open(self) -> bool:
-        """Whether any request is waiting for a round to start."""
+        """Whether any ReadIndex request is waiting for a heartbeat round to start."""
         return bool(self._open)
 
     @property
     def waits(self) -> bool:
-        """Whether any request is waiting."""
+        """Whether any ReadIndex request is waiting for the leader's response."""
         return bool(self._waiting)
 
     def ask(self, key: Key, on_index: OnIndex) -> None:
-        """Queue a request."""
+        """Queue a ReadIndex request for the next heartbeat round."""
         if key in self._waiting:
             return
         if len(self._waiting) >= QUESTIONS_MAX:
@@ -79,7 +79,7 @@ class ReadRounds:
 
 
 OnBarrier = Callable[[int | HoldfastError], None]
-"""Called once, with the applied index or the error."""
+"""A callback for a waiting linearizable read. Called once, with the applied index or the error."""
 
 
 class Barrier:
@@ -94,7 +94,7 @@ class Barrier:
         group[self] = None
 
     def resolve(self, result: int | HoldfastError) -> None:
-        """Resolve the waiter; only the first call counts."""
+        """Deliver the applied index or an error to the waiting read. Only the first call counts."""
         if not self.done:
             self.done = True
             del self.group[self]
@@ -135,7 +135,7 @@ class Barriers:
 
     @property
     def held(self) -> int:
-        """The number of reads held in all groups."""
+        """The number of reads that the ReadIndex queues hold."""
         asked = sum(len(question.barriers) for question in self._asked.values())
         return len(self._open) + asked + sum(len(group) for _, group in self._confirmed)
 
@@ -217,7 +217,7 @@ class Barriers:
                 barrier.resolve(index)
 
     def fail(self, error: Callable[[], HoldfastError]) -> None:
-        """Fail all waiters."""
+        """Fail every read that is waiting for a ReadIndex response or for an index to be applied."""
         barriers = [*self._open, *(barrier for asked in self._asked.values() for barrier in asked.barriers)]
         barriers += [barrier for _, group in self._confirmed for barrier in group]
         self._asked.clear()

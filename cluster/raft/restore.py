@@ -2,7 +2,7 @@
 
 The entry identifies a snapshot file by its SHA-256. The file's content is staged in advance as a separate store; a node
 that reaches the entry without the content requests it and waits. The result depends only on the entry, the content and
-the previous state, so it is identical on every node (law 1).
+the previous state, so it is identical on every node.
 """
 
 from __future__ import annotations
@@ -110,15 +110,15 @@ class Restores:
 
     @property
     def wanted(self) -> bytes:
-        """The SHA-256 of the content that an entry is waiting for, or empty bytes."""
+        """The SHA-256 of the snapshot file that a RESTORE entry is waiting for, or empty bytes."""
         return self._wanted
 
     def has(self, sha256: bytes) -> bool:
-        """Return whether this content is prepared."""
+        """Return whether the records of this snapshot file are staged for a restore."""
         return self._prepared is not None and self._prepared[0] == sha256
 
     def drop(self) -> Reception | None:
-        """Release the prepared content. The caller must discard it."""
+        """Release the staged records of a snapshot file. The caller must discard them."""
         prepared, self._prepared = self._prepared, None
         return None if prepared is None else prepared[1]
 
@@ -136,7 +136,7 @@ class Restores:
         return None
 
     def passed(self) -> None:
-        """Stop waiting for content, because the state was replaced."""
+        """Stop waiting for a restore's snapshot file, because the state was replaced."""
         self._wanted = b""
 
     # Leader only

@@ -26,7 +26,7 @@ RECORD_OVERHEAD_BYTES = 256
 """Added to each record's size, so that many small records are not read too fast."""
 
 DOUBT_PAUSE_S = 60.0
-"""Minimum interval between unscheduled passes."""
+"""The minimum interval between unscheduled scrubs of the stored records, in seconds."""
 
 _log = structlog.get_logger(__name__)
 
@@ -58,7 +58,7 @@ class Scrub:
 
     @property
     def active(self) -> bool:
-        """Whether a pass is in progress."""
+        """Whether a scrub, which rereads and verifies all records, is in progress."""
         return self._pass is not None
 
     def expedite(self, now_s: float) -> None:

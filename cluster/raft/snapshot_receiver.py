@@ -179,7 +179,7 @@ class SnapshotReceiver:
             self._wake()
 
     def drop(self) -> None:
-        """Discard the current reception."""
+        """Discard the Raft snapshot that is being received."""
         if self._current is not None:
             discard, self._current = self._current.discard, None
             self._run_job(discard, self._dropped)

@@ -53,7 +53,7 @@ class Snapshot:
 
     @property
     def read_until(self) -> int:
-        """The highest offset read so far; no member can have more."""
+        """The highest offset of the snapshot that has been read for sending; no member can have received more."""
         return self._digested
 
     def read(self, offset: int, size: int) -> tuple[bytes, bytes]:
@@ -280,7 +280,7 @@ class SnapshotSender:
         self._run_job(lambda: parts.append(snapshot.read(offset, self._limits.snapshot_chunk_bytes)), done)
 
     def progressed(self, member: str, message: SnapshotProgress, now_s: float) -> None:
-        """Handle a member's progress report."""
+        """Handle a member's report of how much of the snapshot it has received."""
         transfer, snapshot = self._transfer, self._snapshot
         if (
             transfer is None

@@ -54,7 +54,7 @@ class Copier:
         self.copying = False
 
     def copy(self, on_copied: OnCopied, *, wanted: Callable[[], bool] = lambda: True) -> None:
-        """Create a copy, unless `wanted` returns False after the flush."""
+        """Create a point-in-time copy of the state, unless `wanted` returns False after the memtable flush."""
         assert not self.busy, "one copy at a time"
         self.busy = True
         self._run_job(self._home.prepare, lambda error: self._prepared(on_copied, wanted, error))

@@ -1,11 +1,11 @@
-"""The replicated state machine: encrypted records under encrypted names. It uses no clock, randomness or key (law 1).
+"""The replicated state machine: encrypted records under encrypted names. It uses no clock, randomness or key.
 
     "d" physical key                       -> revision (8 bytes, big-endian), value
     "r" request key                        -> cluster time (8 bytes), response
     "t" cluster time (8 bytes) request key -> empty: an index of request records by time, for pruning
     "m"                                    -> the applied position (`AppliedMeta`)
     "c"                                    -> the configuration at that position
-    "s"                                    -> only in a restored state: see `take_over`
+    "s"                                    -> only in a restored state: see `write_restored_header`
 
 A record's revision is the index of the entry that wrote it, plus `AppliedMeta.ahead`.
 
@@ -86,7 +86,7 @@ class StateMachine:
     """Applies entries to a store. Raises Fatal if an entry cannot be applied, because continuing would diverge."""
 
     request_window_ms = REQUEST_WINDOW_MS
-    """Must be identical on all replicas."""
+    """How long a request id is retained for deduplication, in milliseconds. Must be identical on all replicas."""
 
     def __init__(self, store: Store) -> None:
         self.adopt(store)
@@ -111,7 +111,7 @@ class StateMachine:
 
     @property
     def store(self) -> Store:
-        """The store in use."""
+        """The key-value store that holds the applied state."""
         return self._store
 
     @property
@@ -121,7 +121,7 @@ class StateMachine:
 
     @property
     def ahead(self) -> int:
-        """The offset of revisions from log indexes."""
+        """The offset of revisions from log indexes, which replication from another cluster raises."""
         return self._meta.ahead
 
     @property
@@ -395,7 +395,7 @@ class _Run:
         return None if self._machine.has_expired(recorded[0], now_ms) else recorded[1]
 
     def writes(self) -> tuple[list[tuple[bytes, bytes]], list[bytes]]:
-        """Return the puts and deletes of this run."""
+        """Return the puts and deletes that applying these log entries produced."""
         puts: list[tuple[bytes, bytes]] = []
         deletes: list[bytes] = []
         for key, record in self.records.items():

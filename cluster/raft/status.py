@@ -7,7 +7,7 @@ from holdfast.cluster.raft.raft import Raft
 
 
 def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
-    """Return the consensus status at `now_s`, in seconds on the machine's clock."""
+    """Return the consensus status at the monotonic time `now_s`."""
     applied = machine.machine.applied
     comparison = None if machine.leadership is None else machine.leadership.comparison
     return ConsensusStatus(

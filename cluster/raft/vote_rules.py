@@ -9,7 +9,7 @@ from holdfast.cluster.raft.quorum import is_majority
 
 
 class Phase(enum.Enum):
-    """The phase of a campaign."""
+    """The phase of a node's election campaign."""
 
     IDLE = "idle"
     PRE_VOTE = "pre-vote"

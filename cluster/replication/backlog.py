@@ -24,7 +24,7 @@ FIRST_KEY = KeyClass.LOCAL.value
 
 
 class InconsistentState(Exception):
-    """The entries are part of a copy that this cluster received, so the state after them is inconsistent."""
+    """The log entries belong to a full copy that this cluster received from a primary, and so cannot be passed on."""
 
 
 class BacklogPart(msgspec.Struct, frozen=True):

@@ -12,7 +12,7 @@ from holdfast.cluster.replication.backlog import FIRST_KEY
 
 
 class ReplicatedTotal:
-    """Maintains the checksum on one node."""
+    """Maintains the checksum of all replicated records on one node."""
 
     def __init__(self, raft: RaftNode) -> None:
         self._raft = raft
@@ -37,7 +37,7 @@ class ReplicatedTotal:
                         self._own[key] = record_hash(key, stored)
 
     def now(self) -> bytes:
-        """Return the checksum of the applied state."""
+        """Return the checksum of the replicated records in the applied state."""
         state = self._raft.state
         if self._own is None:
             self._own = {key: record_hash(key, stored) for key, stored in state.stored_after(b"", FIRST_KEY)}

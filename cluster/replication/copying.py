@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from holdfast.cluster.replication.receiver import Progress
 
 WRITTEN_BYTES = 1024 * 1024
-"""The approximate size of one commit."""
+"""The approximate size of one commit during a full copy from the primary, in bytes."""
 
 DELETED_RECORDS = 250
 """How many excluded records are deleted at a time. Their keys fit in WRITTEN_BYTES."""
@@ -38,7 +38,7 @@ Commit = Callable[[Iterable[Change], wire.LogPosition, Bookmark], Awaitable[None
 
 
 class FullCopy:
-    """One copy from the primary. commit: `Receiver.commit`."""
+    """One full resynchronization of a secondary from its primary. commit: writes the received changes."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class FullCopy:
         *,
         before: Bookmark,
     ) -> None:
-        """before: this cluster's bookmark before the copy."""
+        """Prepare a full copy. before: this cluster's position in the primary's log before the copy."""
         held = before.held(raft.state.restored_at)
         self._usable = before.usable
         self._held = held

@@ -12,21 +12,21 @@ from holdfast.cluster.replication.records import Epoch, Mode, Promotion
 from holdfast.storage.keys import KeyClass
 
 ALL_SHARED = (KeyClass.SHARED.value,)
-"""The gaps of a promoted cluster whose filter is unknown."""
+"""The key prefixes that a promoted cluster is assumed to lack if its paths filter is unknown: all shared data."""
 
 EPOCHS_KEPT = 256
 """How many epochs a cluster remembers, and so how many promotions an offline cluster may miss."""
 
 
 class EpochRelation(enum.Enum):
-    """How another cluster's history relates to this cluster's."""
+    """How another cluster's history of promotions relates to this cluster's."""
 
     SAME = "same"
-    """Both clusters are in the same epoch."""
+    """Both clusters are in the same epoch, that is, they know the same latest promotion."""
     NEWER = "newer"
     """The other history continues this one: this cluster was superseded."""
     OLDER = "older"
-    """This history continues the other one."""
+    """This cluster's history of promotions continues the other cluster's, which is outdated."""
     APART = "apart"
     """The clusters were promoted independently."""
 
@@ -43,7 +43,7 @@ def compare(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> EpochRelation:
 
 
 def successor(epochs: Sequence[Epoch], *, after: int, random_bytes: Callable[[int], bytes]) -> tuple[Epoch, ...]:
-    """Return the history with a new epoch appended."""
+    """Return the history of promotions with a new epoch (the tenure of a new primary) appended."""
     number = epochs[-1].number + 1 if epochs else 1
     return (*epochs[-EPOCHS_KEPT + 1 :], Epoch(number, random_bytes(16).hex(), after))
 

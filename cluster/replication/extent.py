@@ -33,11 +33,12 @@ class Extent:
         self._parts = _parts(chosen)
         self._starts = [start for start, _ in self._parts]
         self.whole = mode is Mode.DR and len(self._parts) == 1
-        """Whether the extent is all data, whose checksum is known without a scan."""
+        """Whether the secondary receives all data, whose checksum is known without a scan."""
         rules = (chosen.without, chosen.within)
         digest = hashlib.blake2b(msgspec.msgpack.encode(rules), digest_size=8).digest() if any(rules) else b""
         self.name = chosen.version or digest
-        """Identifies the extent. It changes when the filter selects different data."""
+        """Identifies the set of keys that the secondary receives. It changes when the paths filter selects other data.
+        """
 
     def has(self, key: bytes) -> bool:
         """Return whether the secondary receives this key."""
@@ -57,7 +58,7 @@ class Extent:
                 yield from state.stored_between(start, end)
 
     def of(self, change: Change, *, canary: bool = False) -> Change | None:
-        """Return the part of a change that is in the extent, or None. canary: also include the canary."""
+        """Return the part of a change that the secondary receives, or None. canary: include the latency probe write."""
         puts = tuple(put for put in change.puts if self.has(put.key) or (canary and put.key == CANARY_KEY))
         if len(puts) < len(change.puts):
             keyring = next((put for put in change.puts if put.key == KEYRING_KEY), None)

@@ -17,7 +17,7 @@ from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Batch, Precondition, Put
 
 BATCH_BYTES = 512 * 1024
-"""The size limit of a batch with more than one record."""
+"""The size limit of a batch that rewrites several of a secondary's unreplicated records, in bytes."""
 
 _SCANNED_PER_TURN = 500
 _RECORD_OVERHEAD_BYTES = 32

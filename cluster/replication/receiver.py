@@ -42,7 +42,7 @@ from holdfast.storage.feature_level import NEWEST_LEVEL, SEAL_KEY, FeatureLevel,
 from holdfast.storage.key_wrapping import can_open, link_header, split_link
 
 IDLE_S = 1.0
-"""The pause when there is no work."""
+"""The pause between replication steps when this node has nothing to receive, in seconds."""
 
 RETRY_DELAY_S = 0.2
 """The pause after a request to the primary failed."""
@@ -57,7 +57,7 @@ ROLL_BACK_AFTER_S = 10.0
 """How long a performance secondary waits for its primary during a copy before it rolls back and serves again."""
 
 BOOKMARK_INTERVAL_S = 30.0
-"""How often the bookmark is stored while the primary's log advances without changes."""
+"""How often a secondary stores its position in the primary's log while that log advances without changes."""
 
 _PRIMARY_LOST_WRITES = (
     "the primary was recovered from a lost quorum, and its log no longer contains this secondary's position:"
@@ -102,7 +102,7 @@ class Progress:
 
 
 class Receiver:
-    """Receives the feed and copies. It runs on every node, but is active only on the leader of a secondary."""
+    """Receives a primary's changes and full copies. It is active only on a secondary's leader."""
 
     def __init__(
         self,
@@ -194,7 +194,7 @@ class Receiver:
 
     @property
     def current(self) -> Bookmark | None:
-        """The bookmark, or None if a restore of this cluster has invalidated it."""
+        """This secondary's position in its primary's log, or None if a restore of this cluster has invalidated it."""
         bookmark = self.bookmark
         return bookmark if bookmark is not None and bookmark.restored_at == self._raft.state.restored_at else None
 
@@ -283,7 +283,7 @@ class Receiver:
     # The feed
 
     async def _follow(self, primary: RemotePrimary, bookmark: Bookmark, name: str) -> None:
-        """Commit the feed, prefetching the next part during each commit."""
+        """Commit the primary's stream of changes, prefetching the next part during each commit."""
         requested_s = self._runtime.monotonic()
         written_s = requested_s
         prefetch = asyncio.ensure_future(self._pull(primary, bookmark, name))

@@ -18,7 +18,7 @@ REPLICATION_STATE_KEY = cluster_key("replication/dr")
 """The key of the ReplicationState; absent in a cluster without replication."""
 
 BOOKMARK_KEY = cluster_key("replication/at")
-"""The key of a secondary's Bookmark."""
+"""The storage key of a secondary's position in its primary's log (Bookmark)."""
 
 CANARY_KEY = cluster_key("replication/c")
 """The key of the latest Canary, in msgpack. It is replicated although it is one of the cluster's own records."""
@@ -255,7 +255,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def epoch(self) -> Epoch:
-        """The current epoch."""
+        """The current epoch, which is the tenure of the current primary."""
         return self.epochs[-1]
 
     @property
@@ -317,7 +317,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def whole(self) -> bool:
-        """Whether the state is consistent."""
+        """Whether the secondary's data is consistent, which it is not during a full copy."""
         return self.usable and not self.copying and self.index >= self.whole_at
 
     def held(self, restored_at: int) -> ConsistentPoint:

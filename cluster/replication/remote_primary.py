@@ -16,7 +16,7 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 M = TypeVar("M", bound=msgspec.Struct)
 
 RESPONSE_TIMEOUT_S = 20.0
-"""The response timeout, in addition to the long-poll time."""
+"""The timeout for a response from the primary, in seconds, in addition to the long-poll time."""
 
 
 class PrimaryError(Exception):
@@ -48,7 +48,7 @@ class RemotePrimary:
 
     @property
     def nodes(self) -> Sequence[str]:
-        """The IDs of all nodes."""
+        """The IDs of all nodes of the primary cluster."""
         return self._cluster.nodes
 
     @property
@@ -62,7 +62,7 @@ class RemotePrimary:
         return sorted(self._order, key=lambda node: node != self.leader)
 
     def turn(self) -> None:
-        """Switch to the next node."""
+        """Send further requests to the next node of the primary cluster."""
         self._order.append(self._order.pop(0))
 
     async def ask(self, name: str, question: msgspec.Struct, form: type[M], *, wait_s: float = 0.0) -> M:

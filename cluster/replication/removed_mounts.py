@@ -12,7 +12,7 @@ from holdfast.storage.feature_level import FeatureLevel
 
 
 class RemovedMounts:
-    """Both sides of that agreement, for the garbage collector of a leader."""
+    """Delays the deletion of a removed mount's data at the primary until the secondaries have revoked its leases."""
 
     def __init__(self, replication: Replication) -> None:
         self._replication = replication

@@ -161,7 +161,7 @@ class Replication:
         )
 
     def check_whole(self) -> None:
-        """Raise Unavailable on a secondary during a copy."""
+        """Raise Unavailable on a secondary during a full copy from its primary, when its data may be inconsistent."""
         if not self.state_tracker.whole:
             self.transitions.check_whole()
 

@@ -28,7 +28,7 @@ OnReported = Callable[[wire.Reported], Awaitable[None]]
 
 
 class Reporter:
-    """Sends the reports. site: returns this cluster's description."""
+    """Sends a secondary's status reports to its primary. site: returns this cluster's description."""
 
     def __init__(
         self,
@@ -135,5 +135,5 @@ class Reporter:
         self._silent_until_s = float("-inf")
 
     def wait_s(self, seconds: float) -> float:
-        """Return how long it takes until the latest report is `seconds` old."""
+        """Return the seconds until this secondary's latest status report to its primary is `seconds` old."""
         return max(0.0, seconds - (self._runtime.monotonic() - self._last_s))

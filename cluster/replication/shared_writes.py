@@ -76,7 +76,7 @@ def _half_committed() -> OutcomeUnknown:
 
 
 class SharedWrites:
-    """Replaces `propose` and `duplicate_of` of Consensus on a node of a performance secondary."""
+    """Commits the writes of a performance secondary: changes to shared data at the primary, and the rest locally."""
 
     def __init__(self, raft: RaftNode, receiver: Receiver, state_tracker: ReplicationStateTracker) -> None:
         self._raft = raft
@@ -85,7 +85,7 @@ class SharedWrites:
 
     @property
     def reachable(self) -> bool:
-        """Whether the feed from the primary works at the moment."""
+        """Whether this secondary is currently receiving changes from its primary."""
         return not self._receiver.progress.trouble and self._receiver.lag_s < LAG_MAX_S
 
     @property

@@ -61,7 +61,7 @@ class SecondaryReport:
 
 
 class Source:
-    """Serves the feed, copies and reports on one node. site: returns this cluster's description."""
+    """Serves secondaries' requests for changes and full copies, and their reports. site: describes this cluster."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class Source:
         return {wire.PULL: self._pull, wire.COMPARE: self._compare, wire.READ: self._read, wire.REPORT: self._report}
 
     def begin(self) -> None:
-        """Start a new backlog. Also called after the state was replaced."""
+        """Reset the buffer of recent log entries that secondaries pull from. Also called when the state is replaced."""
         self._backlog = Backlog(self._raft.state.applied, ahead=self._raft.state.ahead)
         self._raft.on_entries(self._applied)
         self._wake()

@@ -29,9 +29,9 @@ class ReplicationStateTracker:
         self._raft = raft
         self._on_change = on_change
         self.current: ReplicationState | None = None
-        """None in a cluster that does not replicate."""
+        """The cluster's replication role and peers; None in a cluster that does not replicate."""
         self.revision = 0
-        """The record's revision; 0 if it does not exist."""
+        """The revision of the replication state record; 0 if it does not exist."""
         self.filters: Mapping[str, Filter] = {}
         """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
         self.whole = True
@@ -66,7 +66,7 @@ class ReplicationStateTracker:
         return "disabled" if part is None else part.role.value
 
     def refresh(self) -> None:
-        """Reload the record. Raises Corruption."""
+        """Reload the replication state record. Raises Corruption."""
         record = self._raft.state.get(REPLICATION_STATE_KEY)
         revision = 0 if record is None else record.revision
         if revision == self.revision:

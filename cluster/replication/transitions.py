@@ -306,7 +306,7 @@ class Transitions(Secondaries):
             return epochs.ALL_SHARED
 
     async def _roll_back(self) -> None:
-        """Undo a copy that will not finish."""
+        """Undo a full copy from the primary that will not finish."""
         await undo.roll_back(self._raft.state, self._receiver.bookmark, self._commit)
 
     def check_whole(self) -> None:

@@ -96,17 +96,17 @@ async def retain_unsent(
 
 
 def kept(state: StateMachine) -> Iterator[UnsentPart]:
-    """All retained parts, oldest first. Raises Corruption."""
+    """Return all retained changes that the promoted cluster lacks, in parts, oldest first. Raises Corruption."""
     return (part for _, part in _numbered(state))
 
 
 def exists(state: StateMachine) -> bool:
-    """Whether any data is retained."""
+    """Return whether this cluster retains any changes that the promoted cluster lacks."""
     return next(state.stored_after(_PREFIX, _END), None) is not None
 
 
 def keys(state: StateMachine) -> list[bytes]:
-    """The keys of all retained parts."""
+    """Return the storage keys of the retained changes that the promoted cluster lacks."""
     return [key for key, _ in state.stored_after(_PREFIX, _END)]
 
 

@@ -147,7 +147,7 @@ class Read(SecondaryRequest, frozen=True):
 
 
 class Records(msgspec.Struct, frozen=True):
-    """The response to Read. complete: false if more records follow the last one."""
+    """The primary's response to a request for a key range. complete: false if more records follow the last one."""
 
     at: LogPosition
     records: tuple[Stored, ...]

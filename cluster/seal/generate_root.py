@@ -106,7 +106,7 @@ class GenerateRoot:
         self._shares.forget()
 
     async def status(self) -> RootStatus:
-        """Return the current status. Raises the errors of `CeremonyStore.open`."""
+        """Return the status of the root token generation. Raises Sealed, NotLeader or NoLeader."""
         return self._status(await self._store.open())
 
     async def init(self, *, otp: str, recipients: Recipients | None) -> RootStatus:

@@ -22,7 +22,7 @@ from holdfast.storage.keyring import TERMS_MAX
 from holdfast.storage.transaction import Transaction
 
 IDLE_S = 2.0
-"""The pause when there is no work."""
+"""The pause between key maintenance steps when there is no work, in seconds."""
 
 BUSY_S = 0.01
 """The minimum pause between re-encryption steps, so that re-encryption cannot monopolize a node."""
@@ -62,7 +62,7 @@ class KeyManager:
         self._reencryption = Reencryption(consensus, seal, runtime=runtime)
         self.retirement = Retirement(consensus, seal)
         self.seen: KeyStatistics | None = None
-        """For metrics; None while this node is not maintaining the keys."""
+        """The latest key statistics, for metrics; None while this node is not maintaining the keys."""
 
     async def step(self) -> float:
         """Run one LeaderLoop step, and return the seconds until the next."""

@@ -12,10 +12,10 @@ from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 PATH = "cluster/keys/policy"
-"""Where the policy is stored at feature level 1. It is not replicated."""
+"""The storage path of the key rotation policy at feature level 1. It is not replicated."""
 
 SHARED_PATH = "shared/core/key-policy"
-"""Where it is stored from feature level 2 on, so that it survives a failover."""
+"""The replicated storage path of the key rotation policy from feature level 2 on, which survives a failover."""
 
 INTERVAL_S_MIN = 3600
 ENCRYPTIONS_MIN = 4 * BLOCK
@@ -41,7 +41,7 @@ class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 async def load(transaction: Transaction) -> KeyPolicy:
-    """Return the current policy. Raises Corruption."""
+    """Return the current key rotation policy. Raises Corruption."""
     stored = await transaction.get(SHARED_PATH) or await transaction.get(PATH)
     if stored is None:
         return KeyPolicy()

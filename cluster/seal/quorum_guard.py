@@ -38,7 +38,7 @@ class RemovalGuard:
         self._was_member = False
 
     def start(self) -> None:
-        """Start watching. Call once."""
+        """Start watching for this node's removal from the cluster. Call once."""
         assert not self._unsubscribe, "started twice"
         self._check()
         self._unsubscribe = [self._consensus.subscribe(self._applied), self._seal.on_change(self._changed)]
@@ -109,7 +109,7 @@ class QuorumWatch:
 
     @property
     def seen_s(self) -> float:
-        """The time of the last observation."""
+        """The monotonic time at which quorum contact was last checked."""
         return self._seen_s
 
     def observe(self, now_s: float, contact_age_s: float, *, alone: bool = False) -> WatchResult:

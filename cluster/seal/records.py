@@ -149,7 +149,7 @@ def encode_config(config: SealConfig, level: FeatureLevel = FeatureLevel.V0_2) -
 
 
 def decode_config(value: bytes) -> SealConfig:
-    """Decode the record. Raise Corruption if this version cannot read it."""
+    """Decode the stored seal configuration. Raise Corruption if this version cannot read it."""
     level_of(value)
     config = decode_record(value[1:], SealConfig, "the seal's record")
     if not config.well_formed():

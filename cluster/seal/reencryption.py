@@ -33,7 +33,7 @@ from holdfast.storage.transaction import Transaction
 PATH = "cluster/keys/reencryption"
 
 PAGE = 64
-"""The number of records per page."""
+"""The number of records that re-encryption scans at a time."""
 
 PAGES_PER_STEP_MAX = 16
 """The maximum number of pages without old records that one step skips."""
@@ -66,7 +66,7 @@ class ReencryptionPass(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
 
 async def load(transaction: Transaction) -> ReencryptionPass | None:
-    """Return the latest pass, if any. Raises Corruption."""
+    """Return the progress of the latest re-encryption pass, if any. Raises Corruption."""
     stored = await transaction.get(PATH)
     if stored is None:
         return None

@@ -140,7 +140,7 @@ class Rekey:
         self._new.forget()
 
     async def status(self) -> RekeyStatus:
-        """Return the current status. Raises the errors of `CeremonyStore.open`."""
+        """Return the status of the rekey. Raises Sealed, NotLeader or NoLeader."""
         return self._status(await self._store.open())
 
     async def init(

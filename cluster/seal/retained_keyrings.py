@@ -23,7 +23,7 @@ from holdfast.storage.keyring import split_link
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, cluster_key, frame, successor
 
 MARKER_KEY = cluster_key("keyring/old")
-"""Exists while keyrings are retained. Its revision changes with every addition."""
+"""The key of a record that exists while replaced keyrings are retained. Its revision changes with every addition."""
 
 MARKER = Put(MARKER_KEY, b"\x01")
 

@@ -77,7 +77,7 @@ class _Ownership:
 
 
 class Retirement:
-    """Runs the sweeps. `step` is called while this node is the leader and unsealed."""
+    """Deletes replaced keyrings once no record needs them. `step` is called while this node is the unsealed leader."""
 
     def __init__(self, consensus: Consensus, seal: SealManager) -> None:
         self._consensus = consensus

@@ -43,18 +43,18 @@ PAUSE_S = 1.0
 BYTES_PER_S = 32 * 1024 * 1024
 SWEEP_S = 600.0
 AGE_S_MIN = 3600.0
-"""Newer files are never removed, because their RESTORE entry may not be appended yet."""
+"""The minimum age at which a snapshot file is removed, in seconds: its RESTORE entry may not be appended yet."""
 
 _log = structlog.stdlib.get_logger(__name__)
 T = TypeVar("T")
 
 
 Digest = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
-"""A SHA-256."""
+"""The SHA-256 that identifies a snapshot file."""
 
 
 class Fetch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A request for part of a file."""
+    """A request to another node for part of a snapshot file."""
 
     sha256: Digest
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**53)]

@@ -158,7 +158,7 @@ class Survey:
         self.seal: bytes | None = None
 
     def add(self, block: Block) -> None:
-        """Count a block."""
+        """Add a block of records to the snapshot's counts and digest."""
         for name, count in block.counts.items():
             self.counts[name] += count
         self.size += len(block.data)

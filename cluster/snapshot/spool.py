@@ -16,7 +16,7 @@ from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
 from holdfast.storage.folder import sync_folder
 
 ROOM_BYTES_MIN = 64 * 1024 * 1024
-"""Disk space that must remain free in addition."""
+"""The disk space that must remain free after a snapshot file is stored and unpacked, in bytes."""
 
 _PARTIAL = ".partial"
 
@@ -104,7 +104,7 @@ class Incoming:
             raise _failed(path, error) from error
 
     def write(self, data: bytes) -> None:
-        """Append data."""
+        """Append data to the snapshot file that is being received."""
         try:
             self._file.write(data)
         except OSError as error:

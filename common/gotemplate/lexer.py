@@ -41,7 +41,7 @@ _SIMPLE_ESCAPES = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True))
 
 
 def refuse(what: str, line: int) -> Never:
-    """Raise TemplateError."""
+    """Raise TemplateError for a problem at a line of the template."""
     raise TemplateError(what, line)
 
 

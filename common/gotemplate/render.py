@@ -32,7 +32,7 @@ BYTES_MAX = 16 * 1024 * 1024
 
 
 class _Left(Exception):
-    """Raised by `break` and `continue`."""
+    """Raised by a template's `break` and `continue` actions to leave the body of a `range`."""
 
     def __init__(self, kind: str) -> None:
         self.kind = kind

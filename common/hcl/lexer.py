@@ -60,12 +60,12 @@ class Lines:
 
 
 def refuse(at: int, what: str) -> Never:
-    """Raise Misplaced for an offset."""
+    """Raise HclError for an offset."""
     raise HclError(at, what)
 
 
 def tokenize(text: str) -> list[Token]:
-    """Return the tokens of a text, without white space and comments. Raises Misplaced."""
+    """Return the tokens of a text, without white space and comments. Raises HclError."""
     tokens: list[Token] = []
     at = 0
     match = _TOKEN.match
@@ -81,7 +81,7 @@ def tokenize(text: str) -> list[Token]:
 
 
 def tokenize_with_comments(text: str) -> Iterator[Token]:
-    """Yield the tokens of a text, including those of the kind "comment". Raises Misplaced."""
+    """Yield the tokens of a text, including those of the kind "comment". Raises HclError."""
     end = 0
     for token in tokenize(text):
         _, source, at = token

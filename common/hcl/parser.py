@@ -50,7 +50,7 @@ def plain(value: str) -> str:
 
 
 def parse(text: str) -> Body:
-    """Parse a document. Raises Misplaced, or InvalidArgument if it is too long."""
+    """Parse a document. Raises HclError, or InvalidArgument if it is too long."""
     if len(text.encode(errors="surrogatepass")) > TEXT_BYTES_MAX:
         raise InvalidArgument(f"the document is larger than {TEXT_BYTES_MAX // 1024} KiB: split it", field="policy")
     reader = _Reader(tokenize(text))

@@ -221,7 +221,7 @@ class AuditTrail:
                 await self.recorded(entries)
 
     async def prehash(self, response: Response) -> Response:
-        """Return the response to record: see `prehash` in this module."""
+        """Return the response to audit, with data of many values hashed in a worker thread."""
         try:
             return await prehash(self._hasher, response, self.clear_keys[1])
         except asyncio.CancelledError:
@@ -391,7 +391,7 @@ def _load_stored(stored: StoredJson) -> Any:
 
 
 def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence[str]) -> Any:
-    """Like `_scrubbed`, with the limits for a request without a valid token."""
+    """Hash request data for the audit log, with the limits for a request without a valid token."""
     if not UNAUTHENTICATED.covers(data):
         return hasher.scrub(data, UNAUTHENTICATED)
     short = [name for name in clear if len(dumps(data.get(name))) <= _UNAUTHENTICATED_CLEAR_CHARS_MAX]

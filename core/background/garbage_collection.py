@@ -61,7 +61,7 @@ class GarbageCollector:
         """The number of mounts fully deleted. Their tokens may need sweeping."""
 
     async def step(self, txn: Transaction) -> bool:
-        """Delete one page. Return whether more work may be ready."""
+        """Delete one page of the data of disabled mounts and deleted namespaces. Return whether more may be ready."""
         if await self._collect_namespaces(txn):
             return True
         scopes = await scopes_after(txn, self._after, SCOPES_PIECE)

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 LOOK_S = 1.0
-"""The interval between checks, in seconds."""
+"""The interval between clock checks that detect a suspension of the process, in seconds."""
 
 STOOD_S_MIN = 5.0
-"""A shorter gap indicates a busy process, not a suspension."""
+"""The shortest gap between clock checks that counts as a suspension rather than a busy process, in seconds."""
 
 SETTLED_S = 1.0
 """The time after a suspension within which all buffered requests are read, in seconds."""

@@ -106,7 +106,7 @@ R = TypeVar("R", Entity, Group)
 
 
 def encode(record: Entity | Group) -> bytes:
-    """Return the stored form."""
+    """Encode an identity record for storage."""
     return msgspec.msgpack.encode(record)
 
 

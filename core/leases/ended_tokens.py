@@ -43,7 +43,7 @@ class EndedTokens:
     def __init__(self) -> None:
         self._turn = self._empty = 0
         self.all_clear = False
-        """Whether every namespace has been examined in this round and had no work."""
+        """Whether every namespace has been examined in this round and had no revoked tokens to clean up after."""
         self._token: dict[str, str] = {}
         self._after: dict[str, str] = {}
         self._next: Callable[[], object] = _no_op

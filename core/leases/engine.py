@@ -45,7 +45,7 @@ SYNC_MAX = 100
 """The maximum number of leases that one request revokes synchronously."""
 
 _HTTP_SYNC_TIMEOUT_S = 20.0
-"""Leaves an HTTP request the time to queue the leases that it could not revoke."""
+"""The timeout of a synchronous revocation over HTTP. It leaves time to queue the leases that were not revoked."""
 
 COUNTED_MAX = 2_000_000
 

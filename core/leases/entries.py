@@ -95,7 +95,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def encode(entry: LeaseEntry) -> bytes:
-    """Return the stored form."""
+    """Encode the lease for storage."""
     return msgspec.msgpack.encode(entry)
 
 

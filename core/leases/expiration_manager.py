@@ -29,10 +29,10 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
 TICK_S = 1.0
-"""The interval between idle steps, in seconds."""
+"""The interval between checks for expired leases while there is no work, in seconds."""
 
 BUSY_S = 0.02
-"""The minimum pause between steps, in seconds."""
+"""The minimum pause between steps of lease expiration, in seconds."""
 
 BEGIN_S = 0.1
 """The interval at which queued revocations are started during a pause, in seconds."""
@@ -126,7 +126,7 @@ class ExpirationManager:
         self._marked, self._write_s = 0, 0.0
         self._at: tuple[int, int | None, int] | None = None
         self._done = False
-        """Whether there was no work at `_at`."""
+        """Whether the last step found no lease to expire or revoke, in the state that `_at` identifies."""
         self._wake = asyncio.Event()
         self._stopped = False
 

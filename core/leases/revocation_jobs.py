@@ -20,7 +20,7 @@ from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 JOBS_MAX = 1000
-"""The maximum number of pending jobs."""
+"""The maximum number of pending bulk revocation jobs."""
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,8 +13,10 @@ TOGETHER_MAX = 25
 """The maximum number of leases in one revocation batch."""
 
 PAGE_S = 1.0
-"""A slower batch halves the next batch's size, because the external system may be blocked for other work, such as
-creating a user for a waiting client.
+"""The target duration of one batch of revocations, in seconds.
+
+A slower batch halves the next batch's size, because the external system may be blocked for other work, such as creating
+a user for a waiting client.
 """
 
 RUNNING_MAX, CALLS_MAX_MOUNT, PAGES_MAX_MOUNT = 256, 32, 2

@@ -25,7 +25,7 @@ AT_ONCE_MAX = 400
 """The number of tokens scanned within the request."""
 
 _JOBS_PREFIX = "tokens-below"
-"""Separate from the lease jobs, so that a leader of an earlier version ignores these records."""
+"""The storage prefix of token revocation jobs. It differs from that of lease jobs, so older leaders ignore them."""
 
 
 class TokensBelow(msgspec.Struct, frozen=True, kw_only=True):

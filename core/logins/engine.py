@@ -13,7 +13,7 @@ from holdfast.core.plugin.names import scan
 
 
 def lockout_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for listing and unlocking locked-out users."""
     return [SystemMount("sys/locked-users/", LockedUsersEngine(), lockout_prefix)]
 
 

@@ -76,7 +76,7 @@ class LoginThrottle:
 
 
 DEFAULTS = LockoutConfig()
-"""The settings of a mount that has no `user_lockout_config`."""
+"""The user lockout settings of a mount that has no `user_lockout_config`."""
 
 THRESHOLD, LOCKED_S = DEFAULTS.threshold, DEFAULTS.duration_s
 
@@ -123,7 +123,7 @@ class FailedLogins:
         self._counts.pop(_key(accessor, alias), None)
 
     def forget(self) -> None:
-        """Reset all counts."""
+        """Reset all counts of failed logins."""
         self._counts.clear()
         self._guesses.clear()
 

@@ -80,7 +80,7 @@ async def issue(
 ) -> tuple[TokenEntry, dict[str, Any], tuple[str, ...]]:
     """Create a login's token. Return its entry, Vault's `auth` block and any warnings.
 
-    entity_id, identity_policies: the result of `holder_of`. system_s: the system's maximum TTL.
+    entity_id, identity_policies: the result of `resolve_entity`. system_s: the system's maximum TTL.
     """
     mount, scope = at.mount, at.scope
     type_ = _type(login, mount)

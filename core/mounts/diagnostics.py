@@ -32,7 +32,7 @@ class Diagnostics:
         self._mounted = mounted
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts to add to the router."""
+        """Return the system mounts for `sys/diagnostics`."""
         return [SystemMount("sys/diagnostics/", self, Scope.shared)]
 
     def paths(self) -> Sequence[PathSpec]:

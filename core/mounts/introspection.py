@@ -40,7 +40,7 @@ class Introspection:
         self._mounted = mounted
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts to add to the router."""
+        """Return the system mounts for `sys/internal/`: path help, the OpenAPI document and the mount list."""
         return [SystemMount("sys/internal/", self, Scope.shared)]
 
     type = "internal"

@@ -130,7 +130,7 @@ class MountTable:
         raise NotFound("no mount serves this path: see `holdfast secrets list`", details=NO_ROUTE)
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Encode the mount table for storage."""
         return msgspec.msgpack.encode(_Table(format=FORMAT, mounts=self._mounts, dropping=self.dropping))
 
     @classmethod

@@ -71,7 +71,7 @@ _METADATA: Mapping[str, Field] = {
 
 
 def namespace_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for managing namespaces."""
     return [SystemMount("sys/namespaces/", NamespacesEngine(), lambda scope: scope.shared("namespace"))]
 
 

@@ -22,7 +22,7 @@ class NamespaceMetadata(msgspec.Struct, frozen=True, kw_only=True):
     format: int = FORMAT
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Encode the namespace's metadata for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod

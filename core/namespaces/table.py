@@ -131,7 +131,7 @@ class Namespaces:
         return [ROOT, *(ancestor for path in paths if (ancestor := self.scope(path)) is not None)]
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Encode the namespace table for storage."""
         return msgspec.msgpack.encode(_Table(format=FORMAT, namespaces=self.by_path, dropping=self.dropping))
 
     @classmethod

@@ -72,7 +72,7 @@ _NAME = {"name": "Name of the network rule."}
 
 
 def network_mounts(guard: NetworkGuard, node_id: str, find_problem: FindProblem) -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router, for every namespace."""
+    """Return the system mounts for `sys/network-rules`, which every namespace has."""
     return [SystemMount(MOUNT, NetworkEngine(guard, node_id, find_problem), lambda scope: scope.shared(NETWORK_NAME))]
 
 

@@ -121,7 +121,7 @@ class NetworkGuard:
         return True
 
     def forget(self) -> None:
-        """Clear the report."""
+        """Clear this node's counts of the requests that network rules denied or would deny."""
         self.report.forget()
 
     def _is_exempt(self, call: Call, name: str, scope: Scope, now: datetime, *, report: bool) -> bool:

@@ -78,7 +78,7 @@ class Report:
         ]
 
     def forget(self) -> None:
-        """Clear the report."""
+        """Clear the counts of the requests that network rules denied or would deny."""
         self._entries.clear()
 
     def __len__(self) -> int:

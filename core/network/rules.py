@@ -52,7 +52,7 @@ class NetworkRules(msgspec.Struct, frozen=True, kw_only=True):
     break_glass: BreakGlass | None = None
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Encode the network rules for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod

@@ -220,7 +220,7 @@ class Admission:
     async def route(self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts.
 
-        stream: the request cannot become a write. Raises NeedsLeave if it requires MFA or approval.
+        stream: the request cannot become a write. Raises NeedsAuthorization if it requires MFA or approval.
         """
         request, namespace_path = call.request, call.namespace_path
         try:

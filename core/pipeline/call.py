@@ -18,7 +18,7 @@ from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.acting import ActContext
+from holdfast.core.plugin.side_effects import ActContext
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Act, Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken

@@ -17,7 +17,11 @@ _NAME_BYTES = 16
 
 
 class Deferral:
-    """engines: by type. barrier: returns the open barrier."""
+    """Stores a secondary's new records locally while its primary is unreachable.
+
+    engines: the secrets engines, by type.
+    barrier: returns the open barrier.
+    """
 
     def __init__(self, engines: Mapping[str, Engine], barrier: Callable[[], Barrier]) -> None:
         self._folders: dict[str, str] = {name: getattr(one, "deferrable_folder", "") for name, one in engines.items()}

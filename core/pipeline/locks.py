@@ -69,7 +69,7 @@ class KeyedLocks:
 
 
 class _Hold(AbstractAsyncContextManager[None]):
-    """A class, because an async generator would cost each write several times as much."""
+    """A context manager that holds a named lock. An async generator would be several times slower."""
 
     __slots__ = ("_locks", "_name")
 

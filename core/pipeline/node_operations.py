@@ -255,7 +255,7 @@ class ActionRunner:
     async def with_authorization(self, call: Call, decide: Callable[[], Awaitable[T]]) -> T:
         """Authorize an action or stream. If a policy requires MFA, verify the codes in a write and authorize again.
 
-        Raises Waits if a policy requires approval.
+        Raises ApprovalRequired if a policy requires approval.
         """
         try:
             return await decide()

@@ -17,7 +17,7 @@ _ENVELOPE_DEPTH = 4
 
 
 def has_many_values(request: Request) -> bool:
-    """Return whether a request should go through `prepare`."""
+    """Return whether a request's data has so many values that it must be checked in a worker thread."""
     return json_codec.is_expensive_value(request.data)
 
 

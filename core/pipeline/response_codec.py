@@ -71,7 +71,7 @@ def encode(response: Response) -> bytes:
 
 
 def decode(encoded: bytes) -> Response:
-    """Decode a response. Raises UnknownForm."""
+    """Decode a response. Raises UnknownFormat."""
     try:
         fields = msgspec.msgpack.decode(encoded, type=_EncodedResponse)
         if fields.format != _FORMAT:

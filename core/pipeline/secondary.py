@@ -41,7 +41,7 @@ class Primary(Protocol):
 
     @property
     def reachable(self) -> bool:
-        """Whether the feed from the primary works at the moment."""
+        """Whether this secondary is currently receiving changes from its primary."""
         ...
 
     @property
@@ -64,7 +64,7 @@ class SecondaryWrites:
         self._runtime = runtime
         self._token_locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
         self.primary: Primary | None = None
-        """None unless this cluster is a performance secondary."""
+        """The interface to the primary cluster; None unless this cluster is a performance secondary."""
 
     async def confirm_result(self, call: Call, txn: Transaction, admitted: Admitted, response: Response) -> None:
         """Catch up with the primary before acknowledging a write that found nothing to change."""

@@ -35,7 +35,7 @@ ACTS_MAX, ACTS_MAX_MOUNT = 256, 64
 """The limits on concurrent side effects, in total and per mount."""
 
 SLOW_S = 1.0
-"""A side effect that takes longer is logged."""
+"""The duration above which a call to an external system is logged as slow, in seconds."""
 
 LOG_EVERY_S = 10.0
 """The minimum log interval per engine and error, since every request fails while a database is down."""

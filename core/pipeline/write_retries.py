@@ -41,7 +41,8 @@ class WriteRetries:
         self._retry = retry
         self._pause = pause
         self._client = b""
-        """Never logged or returned, so no client can use an id of this node to fetch a recorded response."""
+        """The prefix of this node's request ids. Never logged or returned, so no client can fetch a recorded response.
+        """
         self._sequence = itertools.count()
         self._forwards: dict[asyncio.Timeout, str] = {}
         consensus.on_role_change(self._interrupt_forwards)

@@ -139,7 +139,7 @@ class AuditDeviceType(Protocol):
 
     @property
     def type(self) -> str:
-        """The name used to enable it, e.g. "file"."""
+        """The type name with which the audit device is enabled, such as "file"."""
         ...
 
     @property

@@ -21,12 +21,12 @@ class Plugin:
 
     @property
     def type(self) -> str:
-        """The name used to enable it."""
+        """The type name with which the plug-in is enabled."""
         return self.engine.type
 
     @property
     def kind(self) -> str:
-        """Either "secret" (the default) or "auth"."""
+        """The kind of plug-in: "secret" (the default) or "auth"."""
         return str(getattr(self.engine, "kind", "secret"))
 
     @property

@@ -144,7 +144,7 @@ class Engine(Protocol):
 
     @property
     def type(self) -> str:
-        """The name used to enable it, e.g. "kv"."""
+        """The type name with which the engine is enabled, such as "kv"."""
         ...
 
     def paths(self) -> Sequence[PathSpec]:
@@ -183,7 +183,7 @@ class RenewsHolders(Protocol):
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """Like `RenewsLogins.login_now`. ctx: the context of the renewal request."""
+        """Return the login that the token's holder would get now, or None. ctx: the context of the renewal request."""
         ...
 
 

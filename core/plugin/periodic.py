@@ -11,10 +11,10 @@ from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, in
 from holdfast.core.plugin.effects import Effect
 
 PERIOD_S_MIN = 10.0
-"""The minimum period in seconds. A shorter one is raised to this."""
+"""The minimum interval of an engine's periodic task, in seconds. A shorter one is raised to this."""
 
 PERIODIC_CALL_S = 10.0
-"""The timeout of one step, in seconds."""
+"""The timeout of one step of an engine's periodic task, in seconds."""
 
 
 def _no_audit(effect: Effect, captures: Mapping[str, str]) -> None:

@@ -59,7 +59,7 @@ _ABOUT_LISTS = frozenset((Capability.LIST, Capability.DENY))
 
 
 class Reason(enum.StrEnum):
-    """The reason for a decision."""
+    """Why the policies allowed or denied a request."""
 
     ALLOWED = "allowed"
     NO_RULE = "no_rule"

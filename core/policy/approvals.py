@@ -199,7 +199,7 @@ async def defer(
 
 
 def approval_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for approving control group requests."""
     authorize = OperationSpec(_authorize, "Approve a pending request.", _ACCESSOR)
     status = OperationSpec(
         _read_status, "Read a pending request's requester, target and approvals.", _ACCESSOR, in_turn=False

@@ -138,7 +138,7 @@ MEMBERS = ("bound_cidrs", "allowed_times", "mfa_methods", "control_group")
 
 
 def read(members: Mapping[str, Value], capabilities: frozenset[str]) -> Conditions | None:
-    """Parse the conditions among a rule's keys, or return None if there are none. Raises Misplaced."""
+    """Parse the conditions among a rule's keys, or return None if there are none. Raises HclError."""
     if not members.keys() & set(MEMBERS):
         return None
     factors, waits_s = _control_group(members.get("control_group"), capabilities)

@@ -68,7 +68,7 @@ _BUILT_IN = (DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY)
 
 
 def policy_mounts(policies: StoredPolicies, batch: BatchTokens) -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for managing and evaluating ACL policies."""
     queries = _CapabilityQueries(policies, batch)
     return [
         SystemMount("sys/policies/acl/", _Policies(policies), Scope.shared),

@@ -32,7 +32,7 @@ class MfaProof(msgspec.Struct, frozen=True):
     methods: frozenset[str]
 
     def settles(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
-        """Return whether no approvals are required and the given MFA methods have been passed."""
+        """Return whether this MFA proof suffices: no approvals are required and the given methods have been passed."""
         return not factors and self.methods.issuperset(methods)
 
 
@@ -57,7 +57,7 @@ def without_handler(admitted: Admitted) -> Admitted:
 def check_authorization(
     settled: PendingRequest | MfaProof | None, decisions: Sequence[Decision], operation: str
 ) -> None:
-    """Raise NeedsLeave if a rule requires MFA or approval that the request has not yet obtained.
+    """Raise NeedsAuthorization if a rule requires MFA or approval that the request has not yet obtained.
 
     Raises FailedPrecondition if the rules now require more than the request has obtained.
     """

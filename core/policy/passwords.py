@@ -159,7 +159,7 @@ class PasswordPolicies:
 
 
 def password_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for managing password policies."""
     return [SystemMount("sys/policies/password/", PasswordPolicies(), lambda scope: scope.shared(_FOLDER))]
 
 

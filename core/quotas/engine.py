@@ -87,7 +87,7 @@ _CONFIG: Mapping[str, Field] = {
 
 
 def quota_mounts(lease_quotas: LeaseQuotas) -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router, for every namespace."""
+    """Return the system mounts for `sys/quotas`, which every namespace has."""
     return [
         SystemMount("sys/quotas/", QuotasEngine(lease_quotas.count_active), lambda scope: scope.shared(QUOTAS_NAME))
     ]

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 TALLIES_MAX = 10_000
-"""The maximum number of tallies. At the limit all are dropped and recomputed on demand."""
+"""The most lease quotas whose counts are cached. At the limit all counts are dropped and recomputed on demand."""
 
 
 class QuotaTarget(NamedTuple):
@@ -25,7 +25,7 @@ class QuotaTarget(NamedTuple):
     without: frozenset[str]
 
     def holds(self, path: str) -> bool:
-        """Return whether a lease issued at this full path is covered."""
+        """Return whether the quota covers a lease issued at this full path."""
         if not path.startswith(self.namespace):
             return False
         target = path[len(self.namespace) :]
@@ -83,7 +83,7 @@ class LeaseCounts:
     def take(self, reservation: LeaseReservation, limits: Sequence[tuple[QuotaTarget, int]]) -> QuotaTarget | None:
         """Reserve a lease under all given limits or under none. Idempotent for the same reservation.
 
-        Return None on success, and otherwise a place that is full or has not been counted yet.
+        Return None on success, and otherwise the target of a quota that is full or has not been counted yet.
         """
         tallies = [self._tally(target) for target, _ in limits]
         new = [tally for tally in tallies if tally not in reservation.tallies]
@@ -105,7 +105,7 @@ class LeaseCounts:
         reservation.tallies = []
 
     def wait_s(self, target: QuotaTarget, now: float) -> float:
-        """Return the seconds until a place may be counted again. now: monotonic seconds."""
+        """Return the seconds until a quota's leases may be counted again. now: monotonic seconds."""
         return max(0.0, self._tally(target).again_at_s - now)
 
     def begin(self, target: QuotaTarget) -> Count:
@@ -128,7 +128,7 @@ class LeaseCounts:
         count.tally.again_at_s = again_at_s
 
     def forget(self) -> None:
-        """Drop all tallies. Reservations in flight are retained."""
+        """Drop the cached lease counts of all quotas. Reservations in flight are retained."""
         self._tallies.clear()
 
     def _tally(self, target: QuotaTarget) -> _Tally:

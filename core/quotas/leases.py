@@ -27,7 +27,7 @@ PAUSE_S = 1.0
 """The minimum interval between counts for one quota, in seconds."""
 
 REST = 10
-"""The interval is also at least this multiple of the previous count's duration."""
+"""The minimum interval between counts of a quota's leases, as a multiple of the previous count's duration."""
 
 PAGE = 500
 """The number of leases counted between pauses. Each pause lasts as long as the page took."""
@@ -160,7 +160,7 @@ class LeaseQuotas:
         self._settled = unknown
 
     async def _count_stored(self, target: QuotaTarget) -> int:
-        """Count the stored leases of a place by scanning only their keys."""
+        """Count the stored leases that a quota covers, by scanning only their keys."""
         barrier = self._barrier()
         base = barrier.physical(_storage_prefix(target, target.path))
         result, after = 0, base

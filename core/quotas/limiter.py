@@ -25,7 +25,7 @@ from holdfast.storage.transaction import Transaction
 QUOTAS_NAME, RULES_NAME = "quotas", "rules"
 
 _NEVER_LIMITED = ("sys/quotas/", "sys/network-rules/break-glass")
-"""Exempt so that a limit can always be removed and break-glass access always works."""
+"""The paths exempt from rate limits, so that a limit can always be removed and break-glass access always works."""
 
 _LOGIN = re.compile(r"auth/.+?/login(?:/(.+))?")
 

@@ -45,7 +45,7 @@ class LeaseCount(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def role(self) -> str:
-        """Always empty, because logins create no leases."""
+        """The login role of a lease count quota: always empty, because logins create no leases."""
         return ""
 
 
@@ -71,7 +71,7 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
     config: Config = Config()
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Encode the quotas for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod

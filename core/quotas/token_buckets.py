@@ -17,8 +17,9 @@ SHARED_MAX = 16 * SHARED
 
 
 class Limit(NamedTuple):
-    """rate: tokens per interval, greater than 0.
+    """The rate limit of a token bucket.
 
+    rate: tokens per interval, greater than 0.
     block_s: how long a rejected client stays blocked; 0 for no blocking.
     """
 

@@ -44,7 +44,7 @@ class ReadBatch:
     ) -> None:
         self.requests = requests
         self.responses: list[Response | HoldfastError | None] = [None] * len(requests)
-        """Indexed like `requests`; None until the request is served."""
+        """The response to each read of the batch, in request order; None until that read is served."""
         self._admission = admission
         self._accept = accept
         self._begin = begin

@@ -70,7 +70,7 @@ class CachedResponse(NamedTuple):
     ends: datetime
 
     def with_member(self, stored: bytes) -> Response:
-        """Return the complete response."""
+        """Return the cached response with its stored field, which is read again on every cache hit, filled in."""
         assert self.response.data is not None, "a cached response has data"
         data = self.response.data.copy()  # faster than {**data, ...}
         data[self.member] = StoredJson(stored)

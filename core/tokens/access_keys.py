@@ -28,7 +28,7 @@ from holdfast.storage.transaction import Transaction
 ID_PREFIX = "HFAK"
 
 SECRET_BYTES = 30
-"""Gives 40 base64url characters, the length of an AWS secret key."""
+"""The random bytes in a secret access key. They give 40 base64url characters, the length of an AWS secret key."""
 
 _ID_CHARS = len(ID_PREFIX) + store.ACCESS_KEY_NAME_CHARS
 

@@ -97,7 +97,7 @@ def smaller(one: int, other: int) -> int:
 
 
 def encode(entry: TokenEntry) -> bytes:
-    """Return the stored form."""
+    """Encode the token entry for storage."""
     return msgspec.msgpack.encode(entry)
 
 

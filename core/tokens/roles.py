@@ -50,7 +50,7 @@ _FIELDS: Mapping[str, Field] = {
     "renewable": Boolean("Allow tokens of this role to be renewed. Defaults to true."),
     **{name: TOKEN_FIELDS[name] for name in _TOKEN_PARAMETERS},
 }
-"""An omitted parameter is None and leaves the stored value unchanged."""
+"""The parameters of a token role. An omitted parameter is None and leaves the stored value unchanged."""
 
 _DEPRECATED_NAMES = {
     "token_period": "period",

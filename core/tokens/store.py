@@ -51,7 +51,7 @@ ACCESSOR_BYTES = 18
 SALT_BYTES = 32
 
 TOKEN_CHARS_MAX = 512
-"""A longer token is treated as an empty one, so that no caller decides how much is hashed."""
+"""The maximum token length. A longer token is treated as empty, so that no caller decides how much is hashed."""
 
 DEPTH_MAX = 32
 """The maximum number of ancestors of a token."""

@@ -18,7 +18,7 @@ class Established(msgspec.Struct, frozen=True):
 
 
 class Changed(msgspec.Struct, frozen=True):
-    """A watched object has changed. what: the subject's description of the change."""
+    """A watched object has changed. what: the secrets engine's description of the change."""
 
     revision: int
     what: Any

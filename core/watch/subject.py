@@ -15,7 +15,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class Change(Protocol):
-    """A subject's description of a change."""
+    """A secrets engine's description of a change to a watched object."""
 
     @property
     def path(self) -> str:
@@ -33,7 +33,7 @@ class Visibility(enum.Enum):
 
     NAMED = enum.auto()
     UNNAMED = enum.auto()
-    """The client may have cached the object, but may not list its name."""
+    """The object's name is withheld: the client may have cached the object, but may not list its name."""
     HIDDEN = enum.auto()
 
 

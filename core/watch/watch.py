@@ -72,7 +72,7 @@ class Watch:
         self._held = True
 
     def release(self) -> None:
-        """Resume delivery."""
+        """Resume the delivery of messages after the watch was re-authorized."""
         self._held = False
         self._wake.set()
 

@@ -20,7 +20,7 @@ _REQUIRED_TOKEN: Mapping[str, Field] = {"token": Text(help="The wrapping token."
 
 
 def wrapping_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for response wrapping."""
     return [SystemMount("sys/wrapping/", WrappingEngine(), wrapping_prefix)]
 
 

@@ -18,7 +18,7 @@ from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 
 USERS = "users"
-"""In the due index, IAM users whose deletion is repeated. They have no records."""
+"""The folder in the index of scheduled work for IAM users whose deletion must be repeated."""
 
 USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_token", "session_token"
 

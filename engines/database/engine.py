@@ -67,7 +67,7 @@ _EXPIRATION_MARGIN_S = 5
 """How long a database user remains valid after its lease expires, to allow for clock skew."""
 
 _PEM_BYTES_MAX = 256 * 1024
-"""Large enough for the CA bundles of cloud providers."""
+"""The size limit of a PEM parameter, large enough for the CA bundles of cloud providers."""
 
 _CONFIG: Mapping[str, Field] = {
     "plugin_name": Text("The database plugin, such as postgresql-database-plugin.", default=None),

@@ -21,7 +21,7 @@ After any other error, including a lost connection, the statement may have taken
 """
 
 _NO_GRANT_ERRORS = (1141, 1147, 1403)
-"""A revoked privilege does not exist, as after an earlier attempt that stopped partway."""
+"""The MySQL errors for revoking a privilege that does not exist, as after an attempt that stopped partway."""
 
 _NO_ACCOUNT_ERRORS = (1133, 1269, 1396, 1962, 3162, 3523)
 
@@ -67,7 +67,7 @@ DRIVER = MysqlDriver(
     " | truncate 32 }}"
 )
 LEGACY_DRIVER = MysqlDriver('{{ printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16 }}')
-"""For servers that limit user names to 16 characters."""
+"""The MySQL driver for servers that limit user names to 16 characters."""
 
 
 def _drop(target: Target, users: Mapping[str, Revocation], until: Deadline) -> Mapping[str, HoldfastError | None]:

@@ -42,7 +42,7 @@ until they are reassigned.
 """
 
 _TRY_DROP = f"BEGIN {_DROP} EXCEPTION WHEN lock_not_available THEN EXIT; WHEN OTHERS THEN NULL; END;"
-"""For a batch. The users that remain are dropped individually, which reveals their errors."""
+"""The SQL that tries to drop a user within a batch. Users that remain are dropped singly to reveal their errors."""
 
 _EXISTING = "SELECT rolname FROM pg_roles WHERE rolname = ANY (%s)"
 

@@ -15,12 +15,12 @@ from typing import Any
 
 from psycopg import errors, sql
 
-from holdfast.core.plugin.acting import ACT_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import ACT_S, Deadline, NothingDone
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.postgresql_connections import connect
 
 _TRUSTED_SEARCH_PATH = "SET LOCAL search_path = pg_catalog, pg_temp"
-"""Precedes built-in statements. Otherwise a user's function named `format` could run as the administrator."""
+"""The SQL that resets search_path before built-in statements, so no user's function runs as the administrator."""
 
 _ROUNDS_MAX = 5
 _POLL_S, _POLLS_MAX, _LOGIN_POLLS_MAX = 0.05, 60, 5
@@ -63,7 +63,7 @@ _DISABLE_LOGIN = f"""
         WHEN lock_not_available OR deadlock_detected OR internal_error THEN {_ALL_SESSIONS}
       END;
     END LOOP;"""
-"""The retry runs on the server, so that the user has no time to reconnect and take the lock again."""
+"""The SQL that disables a user's login. It retries on the server, so the user has no time to lock its role again."""
 
 _NOT_DISABLED = """SELECT rolname FROM pg_roles WHERE rolname = ANY (%s) AND rolcanlogin
   AND (SELECT rolsuper OR rolcreaterole FROM pg_roles WHERE rolname = current_user)"""

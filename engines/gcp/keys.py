@@ -58,7 +58,7 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_credentials(text: str, field: str) -> Credentials:
-    """Parse a JSON key file. The private key is validated separately by `is_key`. Raises InvalidArgument."""
+    """Parse a JSON key file. The private key is validated separately by `is_rsa_key`. Raises InvalidArgument."""
     document = json_codec.parse_object(text.encode(), field=field)
     try:
         return msgspec.convert(document, Credentials)

@@ -11,9 +11,9 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin.acting import Deadline, NothingDone, in_order
 from holdfast.core.plugin.helpers.http_json import Server, quoted
 from holdfast.core.plugin.helpers.label_selectors import matches_selector
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, in_order
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 ROLE, CLUSTER_ROLE = "Role", "ClusterRole"

@@ -27,7 +27,6 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.acting import ActContext, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -36,6 +35,7 @@ from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import ActContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
 from holdfast.engines.kubernetes.manifests import Rules, parse_rules
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound

@@ -1,4 +1,4 @@
-"""The effects on a versioned secret, and the routes that have them."""
+"""Maps the operations on a KV secret to all routes that perform them, so that policies cover each route."""
 
 from __future__ import annotations
 

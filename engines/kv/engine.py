@@ -90,7 +90,7 @@ PLAIN, VERSIONED = "1", "2"
 """The values of the mount option `version`. The default is versioned."""
 
 VERSIONED_SECRETS = "versioned secrets"
-"""The value of `PathSpec.serves` for this engine's paths."""
+"""The name by which typed APIs require a KV version 2 mount (`PathSpec.serves`)."""
 
 _EMPTY_RESPONSE = Response()
 

@@ -19,9 +19,9 @@ class _Folder(enum.IntEnum):
     """What a caller may learn about the names in a folder, in ascending order."""
 
     RESTRICTED = enum.auto()
-    """Nothing: a rule denies listing the folder."""
+    """The caller may learn no names in the folder, because a policy rule denies listing it."""
     UNLISTABLE = enum.auto()
-    """The names of the secrets that the caller may read."""
+    """The caller cannot list the folder, and may learn only the names of the secrets that it may read."""
     LISTABLE = enum.auto()
 
 

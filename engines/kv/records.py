@@ -1,6 +1,6 @@
 """The storage layout of a KV mount, and functions that load and store secrets.
 
-meta/<path>              a secret's metadata (`secret.Secret`), or a whole unversioned secret (`plain.Plain`)
+meta/<path>              a secret's metadata (`secret.Secret`), or a whole unversioned secret (`UnversionedSecret`)
 versions/<id>/<number>   the data of one version, in a `Form`
 accessed/<id>            the date on which the secret's value was last read
 policy/<id>              the secret's resource policy, if it has one
@@ -36,7 +36,7 @@ PURGE = "purge"
 
 DELETED = {"kind": "secret_deleted"}
 DISABLED = {"kind": "version_disabled"}
-"""Error details by which gateways identify these errors."""
+"""The error details by which gateways recognize a read of a disabled version of a secret."""
 
 
 def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: Secret) -> None:

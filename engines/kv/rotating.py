@@ -15,11 +15,11 @@ import structlog
 
 from holdfast.common.json_codec import encode
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone, Threads
 from holdfast.core.plugin.helpers.due_index import due_at, first_due
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, Threads
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.database_rotation import QUOTING, Databases, next_username, set_password

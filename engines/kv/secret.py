@@ -42,7 +42,6 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
     format: int = _FORMAT
 
     def encode(self) -> bytes:
-        """Serialize for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod
@@ -280,7 +279,6 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         return [number for number, version in self.versions.items() if not version.destroyed]
 
     def encode(self) -> bytes:
-        """Serialize for storage."""
         return msgspec.msgpack.encode(self)
 
     @classmethod

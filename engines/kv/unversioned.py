@@ -3,7 +3,7 @@
 meta/<path>   the object and the time of its last write (`UnversionedSecret`); version 2 stores metadata under the same
 key
 
-Enabling versioning (`holdfast kv enable-versioning`) therefore moves no data: version 2 reads a `UnversionedSecret` as
+Enabling versioning (`holdfast kv enable-versioning`) therefore moves no data: version 2 reads an `UnversionedSecret` as
 a secret with one version, and converts it on the next write.
 """
 
@@ -37,7 +37,6 @@ class UnversionedSecret(msgspec.Struct, frozen=True, array_like=True):
         return "<UnversionedSecret>"
 
     def encode(self) -> bytes:
-        """Serialize for storage."""
         return msgspec.msgpack.encode(self)
 
 

@@ -51,7 +51,7 @@ class SecretChange:
 
 
 class WatchedSecrets:
-    """The `Subject` of watches on versioned secrets."""
+    """Describes changes to versioned KV secrets for watches, and decides what each watcher may learn."""
 
     def record(self, path: str) -> str:
         return f"meta/{path}" if path else "meta"

@@ -12,8 +12,8 @@ from functools import partial
 from typing import Any, cast
 
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin.acting import Deadline, NothingDone, attempt_all, in_order
 from holdfast.core.plugin.helpers.ldap import open_connection
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable

@@ -26,7 +26,6 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.acting import ActContext, Deadline, NothingDone, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
@@ -37,6 +36,7 @@ from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import ActContext, Deadline, NothingDone, Threads
 from holdfast.engines.ldap import ldif
 from holdfast.engines.ldap.client import SCHEMAS, LdapClient
 from holdfast.engines.ldap.library import Libraries

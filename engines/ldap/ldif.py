@@ -51,7 +51,7 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 class Step(msgspec.Struct, frozen=True):
-    """A rendered Entry. Each item of `changes` is an operation, an attribute and its values."""
+    """An LDIF change record with its templates rendered. `changes` holds (operation, attribute, values) items."""
 
     dn: str
     how: str

@@ -26,11 +26,11 @@ from holdfast.core.plugin import (
     StorageView,
     Texts,
 )
-from holdfast.core.plugin.acting import LATE_S, ActContext, Threads
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.side_effects import LATE_S, ActContext, Threads
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.records import (
     LENT,

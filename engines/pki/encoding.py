@@ -18,7 +18,7 @@ PARSE_ERRORS = (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension, x509.
 
 _SERIAL = re.compile(r"[0-9a-f]{1,2}([:-]?[0-9a-f]{2}){0,19}", re.IGNORECASE | re.ASCII)
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(?:(?!-----BEGIN ).)+?-----END \1-----", re.DOTALL)
-"""A match stops at the next BEGIN line. Otherwise each unterminated block would be scanned to the end of the input."""
+"""Matches a PEM block. It stops at the next BEGIN line, or each unterminated block would be scanned to the end."""
 
 
 def format_serial(serial: int) -> str:

@@ -61,7 +61,7 @@ class PkiEngine:
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()
         self._planned: dict[str, bytes] = {}
-        """State for HSM key generation: see `managed/hsm_keys.py`."""
+        """The HSM key ids that this node has reserved for certificate renewals in progress."""
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (

@@ -6,9 +6,9 @@ keys/<id>              a private key (`Key`)
 issuers/<id>           a CA certificate and its settings (`Issuer`)
 roles/<name>           a role (`role.Role`)
 certs/<serial>         an issued certificate (`Certificate`)
-revoked/<authority>    a CA's revocation summary (`Revocations`); `authority_of` computes <authority>
-taken/<authority>/<n>  page n of a CA's revocation entries (`Page`)
-tidy                   the latest tidy operation (`Tidying`)
+revoked/<authority>    a CA's revocation summary (`Revocations`); `ca_identifier` computes <authority>
+taken/<authority>/<n>  page n of a CA's revocation entries (`RevocationPage`)
+tidy                   the latest tidy operation (`TidyOperation`)
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     """A CA certificate and its settings.
 
     certificate: the certificate in DER.
-    authority: the CA's identifier, from `authority_of`.
+    authority: the CA's identifier, from `ca_identifier`.
     chain: the certificate, followed by its parent CAs in this mount or by the manual chain.
     manual: the issuer ids of the manual chain.
     usage: a subset of USAGES.
@@ -159,7 +159,7 @@ class Certificate(Record, frozen=True, kw_only=True):
     """An issued certificate.
 
     expires, revoked: Unix times. revoked is 0 if the certificate is not revoked.
-    authority: the identifier of the issuing CA, from `authority_of`.
+    authority: the identifier of the issuing CA, from `ca_identifier`.
     account: the ACME account that ordered the certificate, if any.
     """
 

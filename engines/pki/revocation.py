@@ -221,7 +221,7 @@ def _build_crl(
 
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Do nothing, because CRLs are built on demand."""
+    """Handle `crl/rotate` by doing nothing, because CRLs are built on demand."""
     return Response(data={"success": True})
 
 

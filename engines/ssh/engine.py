@@ -1,7 +1,7 @@
 """The SSH engine and its paths: the CA, roles and certificate signing. One-time passwords are in `otp.py`.
 
 ca             the CA key pair (`Authority`)
-roles/<name>   a role (`role.Role` or `passwords.PasswordRole`)
+roles/<name>   a role (`role.Role` or `otp.PasswordRole`)
 """
 
 from __future__ import annotations

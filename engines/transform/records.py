@@ -36,7 +36,7 @@ class Alphabet(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Template(msgspec.Struct, frozen=True, kw_only=True):
-    """A template, with the same fields as in Vault."""
+    """A transform template: a pattern whose capture groups select the parts of a value to encode."""
 
     format: int = 1
     type: str = "regex"
@@ -47,7 +47,7 @@ class Template(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Transformation(msgspec.Struct, frozen=True, kw_only=True):
-    """A transformation, with the same fields as in Vault. `max_ttl` is in seconds."""
+    """A transformation: how values are encrypted, masked or tokenized. `max_ttl` is in seconds."""
 
     format: int = 1
     type: str

@@ -55,7 +55,7 @@ _TYPE_NUMBERS = {
 _TYPE_NAMES = {number: name for name, number in _TYPE_NUMBERS.items()}
 _HKDF = 1
 _ATTRIBUTES, _TTL, _SEPARATE_CBC = "holdfast_attributes", "holdfast_version_ttl", "holdfast_separate_cbc"
-"""Holdfast's additional fields, which Vault ignores."""
+"""The fields that Holdfast adds to a transit key backup, which Vault ignores."""
 
 _EMPTY_ENTRY = {"key": None, "hmac_key": None, "time": "0001-01-01T00:00:00Z", "creation_time": 0}
 

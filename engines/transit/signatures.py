@@ -117,7 +117,7 @@ def encode_signature(signature: bytes, form: SignatureOptions) -> str:
 
 
 def decode_signature(text: str, form: SignatureOptions) -> bytes:
-    """Decode a signature that `as_text` encoded. Raises InvalidArgument."""
+    """Decode a signature that `encode_signature` encoded. Raises InvalidArgument."""
     try:
         if form.marshaling == JWS:
             return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)

@@ -55,7 +55,7 @@ class _Batch(Form, frozen=True, kw_only=True):
 
 
 async def list_secrets(account: Account) -> dict[str, Any]:
-    """ListSecrets."""
+    """Serve ListSecrets: return one page of the secrets that match the filters."""
     params = account.members(_List)
     after, limit = page_after(params.next_token), params.max_results
     deleted = None if params.include_planned_deletion else False
@@ -78,7 +78,7 @@ async def list_secrets(account: Account) -> dict[str, Any]:
 
 
 async def batch_get(account: Account) -> dict[str, Any]:
-    """BatchGetSecretValue."""
+    """Serve BatchGetSecretValue: return the values of several secrets."""
     params = account.members(_Batch)
     if bool(params.filters) == (params.secret_id_list is not None):
         raise aws_error(INVALID_PARAMETER, "send either SecretIdList or Filters, not both")

@@ -1,4 +1,4 @@
-"""GetRandomPassword."""
+"""The GetRandomPassword operation of AWS Secrets Manager."""
 
 from __future__ import annotations
 

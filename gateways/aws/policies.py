@@ -33,7 +33,7 @@ class _Validate(Form, frozen=True, kw_only=True):
 
 
 async def put(account: Account) -> dict[str, Any]:
-    """PutResourcePolicy."""
+    """Serve PutResourcePolicy: attach a resource policy to a secret."""
     params = account.members(_Put)
     path, shown = await _resolve(account, params)
     data = {"policy": params.resource_policy, "block_public": params.block_public_policy}
@@ -42,28 +42,28 @@ async def put(account: Account) -> dict[str, Any]:
 
 
 async def get(account: Account) -> dict[str, Any]:
-    """GetResourcePolicy."""
+    """Serve GetResourcePolicy: return a secret's resource policy."""
     path, shown = await _resolve(account, account.members(_Named))
     response = await account.send(Operation.READ, f"resource-policy/{path}")
     return shown | without_none(ResourcePolicy=response["policy"])
 
 
 async def delete(account: Account) -> dict[str, Any]:
-    """DeleteResourcePolicy."""
+    """Serve DeleteResourcePolicy: remove a secret's resource policy."""
     path, shown = await _resolve(account, account.members(_Named))
     await account.send(Operation.DELETE, f"resource-policy/{path}")
     return shown
 
 
 async def list_names(account: Account) -> dict[str, Any]:
-    """ListResourcePolicies."""
+    """Serve ListResourcePolicies: list the name of a secret's resource policy, if it has one."""
     path, _ = await _resolve(account, account.members(_Named))
     response = await account.send(Operation.READ, f"resource-policy/{path}")
     return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if response["policy"] else []}
 
 
 async def validate(account: Account) -> dict[str, Any]:
-    """ValidateResourcePolicy."""
+    """Serve ValidateResourcePolicy: check a resource policy without storing it."""
     params = account.members(_Validate)
     response = await account.send(Operation.UPDATE, "validate-resource-policy", {"policy": params.resource_policy})
     errors = [{"CheckName": error["check"], "ErrorMessage": error["message"]} for error in response["errors"]]

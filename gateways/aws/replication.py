@@ -37,7 +37,7 @@ class _Remove(ById, frozen=True, kw_only=True):
 
 
 async def add(account: Account) -> dict[str, Any]:
-    """ReplicateSecretToRegions."""
+    """Serve ReplicateSecretToRegions: add replica regions to a secret."""
     request = account.members(_Add)
     path, found = await account.found(request.secret_id, account.described)
     regions = dict.fromkeys([*found["replicas"], *regions_of(account, request.add_replica_regions)])
@@ -45,7 +45,7 @@ async def add(account: Account) -> dict[str, Any]:
 
 
 async def remove(account: Account) -> dict[str, Any]:
-    """RemoveRegionsFromReplication."""
+    """Serve RemoveRegionsFromReplication: remove replica regions from a secret."""
     request = account.members(_Remove)
     path, found = await account.found(request.secret_id, account.described)
     gone = set(request.remove_replica_regions)

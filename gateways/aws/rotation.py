@@ -1,4 +1,4 @@
-"""RotateSecret and CancelRotateSecret."""
+"""The RotateSecret and CancelRotateSecret operations of AWS Secrets Manager."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class _Rotate(ById, frozen=True, kw_only=True):
 
 
 async def rotate(account: Account) -> dict[str, Any]:
-    """RotateSecret."""
+    """Serve RotateSecret: configure a secret's rotation and, unless the request defers it, start one."""
     params = account.members(_Rotate)
     path, secret = await account.found(params.secret_id, account.described)
     rules, shown = params.rotation_rules, account.identity_fields(path, secret)
@@ -49,7 +49,7 @@ async def rotate(account: Account) -> dict[str, Any]:
 
 
 async def cancel(account: Account) -> dict[str, Any]:
-    """CancelRotateSecret."""
+    """Serve CancelRotateSecret: disable a secret's rotation."""
     path, secret = await account.found(account.members(ById).secret_id, account.described)
     stopped = await account.send(Operation.DELETE, f"rotation/{path}")
     return account.identity_fields(path, secret) | without_none(VersionId=stopped.get("version_id") or None)

@@ -89,7 +89,7 @@ class _UntagResource(ById, frozen=True, kw_only=True):
 
 
 async def create(account: Account) -> dict[str, Any]:
-    """CreateSecret."""
+    """Serve CreateSecret: create a secret, with a first version if the request has a value."""
     params = account.members(_Create)
     path, tags = path_of(check_name(params.name)), tags_of(params.tags)
     regions = regions_of(account, params.add_replica_regions or ())
@@ -116,7 +116,7 @@ async def create(account: Account) -> dict[str, Any]:
 
 
 async def get_value(account: Account) -> dict[str, Any]:
-    """GetSecretValue."""
+    """Serve GetSecretValue: return the value of one version of a secret."""
     params = account.members(_Get)
     return await value_of(account, params.secret_id, version_id=params.version_id, stage=params.version_stage)
 
@@ -139,7 +139,7 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
 
 
 async def put_value(account: Account) -> dict[str, Any]:
-    """PutSecretValue."""
+    """Serve PutSecretValue: write a new version of a secret."""
     params = account.members(_Put)
     if not params.has_value:
         raise aws_error(INVALID_REQUEST, "SecretString or SecretBinary is required")
@@ -148,7 +148,7 @@ async def put_value(account: Account) -> dict[str, Any]:
 
 
 async def update(account: Account) -> dict[str, Any]:
-    """UpdateSecret."""
+    """Serve UpdateSecret: change a secret's settings or value."""
     params = account.members(_Update)
     path = await account.path(params.secret_id)
     settings = {"description": params.description}
@@ -184,7 +184,7 @@ async def _write(account: Account, path: str, value: Value, **members: Any) -> d
 
 
 async def describe(account: Account) -> dict[str, Any]:
-    """DescribeSecret."""
+    """Serve DescribeSecret: return a secret's metadata without its value."""
     path, secret = await account.found(account.members(ById).secret_id, account.described)
     replicas = await statuses(account, secret)
     return entry(account, path, secret) | without_none(
@@ -216,7 +216,7 @@ def stages_by_version(secret: dict[str, Any]) -> dict[str, list[str]]:
 
 
 async def delete(account: Account) -> dict[str, Any]:
-    """DeleteSecret."""
+    """Serve DeleteSecret: delete a secret, with or without a recovery window."""
     params = account.members(_Delete)
     days, force = params.recovery_window_in_days, params.force_delete_without_recovery
     if force and days is not None:
@@ -250,13 +250,13 @@ async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
 
 
 async def restore(account: Account) -> dict[str, Any]:
-    """RestoreSecret."""
+    """Serve RestoreSecret: recover a secret that is scheduled for deletion."""
     path = await account.path(account.members(ById).secret_id)
     return account.identity_fields(path, await account.send(Operation.UPDATE, f"recover/{path}"))
 
 
 async def move_stage(account: Account) -> dict[str, Any]:
-    """UpdateSecretVersionStage."""
+    """Serve UpdateSecretVersionStage: attach, move or remove a version's stage label."""
     params = account.members(_MoveStage)
     path = await account.path(params.secret_id)
     data = {
@@ -268,7 +268,7 @@ async def move_stage(account: Account) -> dict[str, Any]:
 
 
 async def list_versions(account: Account) -> dict[str, Any]:
-    """ListSecretVersionIds."""
+    """Serve ListSecretVersionIds: return one page of a secret's versions."""
     params = account.members(_ListVersions)
     path, secret = await account.found(params.secret_id, account.described)
     after = page_after(params.next_token) or "0"
@@ -305,7 +305,7 @@ def page_after(token: str | None) -> str:
 
 
 async def tag(account: Account) -> dict[str, Any]:
-    """TagResource."""
+    """Serve TagResource: add tags to a secret."""
     params = account.members(_TagResource)
     path = await account.path(params.secret_id)
     await account.send(Operation.PATCH, f"metadata/{path}", {"tags": tags_of(params.tags)})
@@ -313,7 +313,7 @@ async def tag(account: Account) -> dict[str, Any]:
 
 
 async def untag(account: Account) -> dict[str, Any]:
-    """UntagResource."""
+    """Serve UntagResource: remove tags from a secret."""
     params = account.members(_UntagResource)
     path = await account.path(params.secret_id)
     await account.send(Operation.PATCH, f"metadata/{path}", {"tags": dict.fromkeys(params.tag_keys)})

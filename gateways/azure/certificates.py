@@ -20,13 +20,13 @@ LATEST = "latest"
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
-    """The writable attributes. The times come from the certificate itself."""
+    """The writable attributes of an Azure certificate. Its validity times come from the certificate itself."""
 
     enabled: bool | None = None
 
 
 class ChangedCertificate(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of a creation or an update."""
+    """The body of an Azure request that creates or updates a certificate."""
 
     policy: Policy | None = None
     attributes: Attributes | None = None
@@ -38,7 +38,7 @@ class ChangedCertificate(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ImportedCertificate(ChangedCertificate, frozen=True, kw_only=True):
-    """The body of an import."""
+    """The body of an Azure request that imports a certificate."""
 
     value: str
     pwd: str | None = None
@@ -54,13 +54,13 @@ class MergedCertificate(ChangedCertificate, frozen=True, kw_only=True):
 
 
 class Cancellation(msgspec.Struct, frozen=True):
-    """The body of an update of a pending operation."""
+    """The body of an Azure request that cancels a pending certificate operation."""
 
     cancellation_requested: bool
 
 
 class Backup(msgspec.Struct, frozen=True):
-    """The body of a restore."""
+    """The body of an Azure request that restores a certificate from a backup."""
 
     value: str
 
@@ -237,7 +237,7 @@ def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 
 
 
 def _bundle(vault: Vault, found: dict[str, Any]) -> AzureResponse:
-    """Return a certificate bundle."""
+    """Return a certificate in Azure's response format (CertificateBundle)."""
     name, version = found["name"], found["id"]
     return AzureResponse(
         200,

@@ -37,7 +37,7 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NewKey(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of `create`."""
+    """The body of an Azure request that creates a key."""
 
     kty: str
     key_size: int | None = None
@@ -50,7 +50,7 @@ class NewKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ImportedKey(msgspec.Struct, frozen=True, kw_only=True, rename={"hsm": "Hsm"}):
-    """The body of an import."""
+    """The body of an Azure request that imports a key."""
 
     key: Jwk
     hsm: bool | None = None
@@ -60,7 +60,7 @@ class ImportedKey(msgspec.Struct, frozen=True, kw_only=True, rename={"hsm": "Hsm
 
 
 class ChangedKey(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of an update."""
+    """The body of an Azure request that updates a key version."""
 
     key_ops: tuple[str, ...] | None = None
     attributes: Attributes | None = None
@@ -83,7 +83,7 @@ class Use(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Backup(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of a restore."""
+    """The body of an Azure request that restores a key from a backup."""
 
     value: str
 
@@ -95,14 +95,14 @@ class Expiry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Rotation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A rotation policy."""
+    """The rotation policy of an Azure key."""
 
     lifetime_actions: tuple[dict[str, dict[str, str | None]], ...] = ()
     attributes: Expiry | None = None
 
 
 class RandomBytes(msgspec.Struct, frozen=True):
-    """The body of `rng`."""
+    """The body of an Azure request for random bytes (`/rng`)."""
 
     count: int
 
@@ -294,7 +294,7 @@ async def _versions(vault: Vault, name: str) -> AzureResponse:
 
 
 def _bundle(vault: Vault, version: dict[str, Any]) -> AzureResponse:
-    """Return a key bundle."""
+    """Return a key in Azure's response format (KeyBundle)."""
     kid = vault.url("keys", version["name"], version["id"])
     return AzureResponse(200, {"key": {"kid": kid, **jwk.public(version)}, **_describe(vault, version)})
 

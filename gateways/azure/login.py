@@ -23,7 +23,7 @@ _PATHS = (
     ("oauth2", "v2.0", "token"),
     ("discovery", "keys"),
 )
-"""The paths under a tenant's name."""
+"""The login and discovery paths that Azure clients request under a tenant's name."""
 
 _FOREVER_S = 86_400
 """The `expires_in` reported for a token that never expires."""

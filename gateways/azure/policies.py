@@ -13,7 +13,7 @@ _ISSUERS = {"self": "Self", "unknown": "Unknown"}
 
 
 class KeyProperties(msgspec.Struct, frozen=True, kw_only=True):
-    """`key_props`."""
+    """The key properties of an Azure certificate policy (`key_props`)."""
 
     exportable: bool | None = None
     kty: str | None = None
@@ -23,7 +23,7 @@ class KeyProperties(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Names(msgspec.Struct, frozen=True, kw_only=True, rename={"ip_addresses": "ipAddresses"}):
-    """`sans`."""
+    """The subject alternative names of an Azure certificate policy (`sans`)."""
 
     emails: tuple[str, ...] | None = None
     dns_names: tuple[str, ...] | None = None
@@ -33,7 +33,7 @@ class Names(msgspec.Struct, frozen=True, kw_only=True, rename={"ip_addresses": "
 
 
 class X509Properties(msgspec.Struct, frozen=True, kw_only=True):
-    """`x509_props`."""
+    """The X.509 properties of an Azure certificate policy (`x509_props`)."""
 
     subject: str | None = None
     ekus: tuple[str, ...] | None = None
@@ -43,7 +43,7 @@ class X509Properties(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SecretProperties(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """`secret_props`."""
+    """The properties of the secret that backs an Azure certificate (`secret_props`)."""
 
     content_type: str | None = None
 
@@ -62,14 +62,14 @@ class Action(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LifetimeAction(msgspec.Struct, frozen=True, kw_only=True):
-    """An action with its trigger."""
+    """A lifetime action of an Azure certificate policy, with its trigger."""
 
     trigger: Trigger
     action: Action
 
 
 class Issuer(msgspec.Struct, frozen=True, kw_only=True):
-    """`issuer`."""
+    """The issuer of an Azure certificate policy."""
 
     name: str | None = None
     cty: str | None = None

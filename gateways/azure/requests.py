@@ -108,7 +108,7 @@ def bearer_of(headers: Sequence[tuple[bytes, bytes]]) -> str:
 
 
 def call_of(call_id: str, request: AzureRequest, remote_address: str, certificates: tuple[str, ...]) -> Call:
-    """Return the metadata of the call."""
+    """Return the protocol-independent metadata of an Azure request, such as its token and client address."""
     return Call(
         id=call_id,
         token=request.token,

@@ -17,7 +17,7 @@ from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
-    """The attributes of a version."""
+    """The attributes of a version of an Azure secret."""
 
     enabled: bool | None = None
     nbf: int | None = None
@@ -25,7 +25,7 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ChangedSecret(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The body of an update."""
+    """The body of an Azure request that updates a secret version's properties."""
 
     content_type: str | None = None
     attributes: Attributes | None = None
@@ -44,7 +44,7 @@ class ChangedSecret(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class NewSecret(ChangedSecret, frozen=True, kw_only=True, rename="camel"):
-    """The body of `set`."""
+    """The body of an Azure request that sets a secret's value."""
 
     value: str
 
@@ -53,7 +53,7 @@ class NewSecret(ChangedSecret, frozen=True, kw_only=True, rename="camel"):
 
 
 class Backup(msgspec.Struct, frozen=True):
-    """The body of a restore."""
+    """The body of an Azure request that restores a secret from a backup."""
 
     value: str
 
@@ -212,7 +212,7 @@ def _current(secret: dict[str, Any]) -> dict[str, Any]:
 
 
 def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
-    """Return a secret bundle without its value."""
+    """Return a secret in Azure's response format (SecretBundle), without its value."""
     attributes = {
         "enabled": version["enabled"],
         "nbf": to_unix(version["not_before"]),

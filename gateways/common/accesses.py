@@ -35,7 +35,7 @@ class AccessTracker:
         self._rests_until_s = float("-inf")
 
     async def __call__(self, request: Request) -> Response:
-        """Serve a request."""
+        """Serve a request, and repeat a read without recording its access date if that write fails."""
         if ACCESSED not in request.data:
             return await self._handle(request)
         # Drop the request id: the response to a write with an id is stored, and this response contains the secret.

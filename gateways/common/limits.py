@@ -10,7 +10,7 @@ UNAUTHENTICATED_BYTES_MAX = 256 * 1024
 Kerberos ticket, has a third of it."""
 
 UNAUTHENTICATED_ESCAPES_MAX = 4096
-"""How many "%" such a body may have, since it may be a form. `json_codec.MANY_VALUES` limits its JSON values."""
+"""How many "%" escapes a request body may have before its token is verified, since it may be a form."""
 
 LIST_MESSAGE_BYTES_MAX = 256 * 1024
 """The largest gRPC message that has a list or a map, whose items take 2 bytes each to send and up to 100 to decode."""

@@ -21,14 +21,14 @@ REQUEST_BYTES = 4096
 """The fixed cost of a request, expressed as bytes of input."""
 
 ITERATION_BYTES = 16 * REQUEST_BYTES
-"""How much a lane admits in one iteration of the event loop. The last request may exceed it."""
+"""How many bytes of unauthenticated requests a queue admits per event loop iteration. The last may exceed it."""
 
 UNAUTHENTICATED_IN_FLIGHT_MAX = REQUESTS_IN_FLIGHT_MAX * 3 // 4
 """With this many requests in flight, the remaining capacity is reserved for authenticated ones."""
 
 WAITING_MAX = 4096
 WAITING_BYTES_MAX = 64 * 1024 * 1024
-"""How many requests may wait in a lane, and how much input they may hold."""
+"""How many unauthenticated requests may wait in one queue, and how much input they may hold."""
 
 WAIT_CPU_S_MAX = 2.0
 """How long a request may wait, in CPU time of the event loop: a host that is merely busy rejects nothing."""
@@ -56,7 +56,7 @@ LANES = {
     "/holdfast.v1.ReplicaService/ReplicaState": HEALTH,
     **dict.fromkeys(("/v1/sys/unseal", "/v1/sys/init", f"{_SYS}Unseal"), UNSEAL),
 }
-"""Paths with lanes of their own, which a flood on other paths does not fill."""
+"""The paths whose unauthenticated requests have their own queues, which a flood on other paths does not fill."""
 
 _TOKEN_HEADERS = frozenset((b"x-holdfast-token", b"x-vault-token", b"x-amz-security-token"))
 
@@ -164,7 +164,7 @@ class Credentials:
         self._signing_token = signing_token
         self._clock = clock
         self._verified: set[int] = set()
-        """Hashes, so that no token stays in memory."""
+        """The recently verified credentials, as hashes so that no token stays in memory."""
         self._expires_s = 0.0
 
     async def verify(self, scope: Scope) -> bool:

@@ -19,7 +19,7 @@ _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
 
 
 class MessageTooLarge(InvalidArgument):
-    """Uses gRPC's usual code for an oversized message, with a reason that clients do not retry."""
+    """A gRPC message is too large. It has gRPC's usual code for that, and a reason that clients do not retry."""
 
     grpc_code = "RESOURCE_EXHAUSTED"
     http_status = 413

@@ -97,7 +97,10 @@ def version_metadata(fields: Mapping[str, Any]) -> pb.VersionMetadata:
 
 
 def secret(fields: Mapping[str, Any], derived: dict[Any, Any] | None = None) -> pb.GetResponse:
-    """Convert a version. Its data is empty if it is deleted or destroyed. derived: `Response.derived`."""
+    """Convert a KV secret version to its gRPC message, without data if it is deleted or destroyed.
+
+    derived: the cache of values computed from the response (`Response.derived`).
+    """
     message = pb.GetResponse.FromString(_without_data(fields, derived))
     if (data := fields.get("data")) is not None:
         message.data = _text(data)

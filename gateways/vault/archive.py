@@ -20,7 +20,7 @@ _BLOCK = tarfile.BLOCKSIZE
 _GZIP = 16 + zlib.MAX_WBITS
 _GZIP_BEGINS = b"\x1f\x8b"
 _PIECE_BYTES = 256 * 1024
-"""How much is decompressed at a time."""
+"""How many bytes of a snapshot archive are decompressed at a time."""
 
 
 class Packer:

@@ -59,7 +59,7 @@ _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader"
 
 
 _PROBE_BYTES_MAX = 8 * 1024
-"""The largest body for those paths, which need no token and bypass the request limit. A key share is far smaller."""
+"""The largest body for the status, init and unseal paths, which need no token and bypass the request limit."""
 
 
 class VaultGateway:

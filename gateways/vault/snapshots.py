@@ -31,7 +31,7 @@ class DownloadAborted(HoldfastError):
 async def serve_snapshot(
     streams: SnapshotStreams, method: str, path: str, receive: Receive, send: Send, call: Call
 ) -> VaultResponse | None:
-    """Return the response, or None if it was already streamed. Raises CutOff if the download is incomplete."""
+    """Return the response, or None if it was already streamed. Raises DownloadAborted if the download is incomplete."""
     if method in ("POST", "PUT"):
         await streams.restore(
             request_of(call, Operation.UPDATE, path), unpacked(_parts(receive)), force=path == FORCE_PATH

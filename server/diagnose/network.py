@@ -200,4 +200,4 @@ def _remedy(error: Exception) -> str:
 
 
 _UNLESS_REMOVED = "no action needed if the node is no longer a member (holdfast operator members)"
-"""The configuration still lists founding members after they are removed."""
+"""The note for a peer that does not respond: the configuration still lists founding members after their removal."""

@@ -33,7 +33,7 @@ class JoinEnvironment:
 
 
 class CaPaths:
-    """`sys/cluster-ca`."""
+    """Serves `sys/cluster-ca`, which manages the CA key that signs the certificates of joining nodes."""
 
     type = "cluster-ca"
     help = "The CA that signs the certificates of nodes that join with a join token."

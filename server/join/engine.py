@@ -63,7 +63,7 @@ def join_mounts(environment: JoinEnvironment) -> Sequence[SystemMount]:
 
 
 class _Tokens:
-    """`sys/join-token`."""
+    """Serves `sys/join-token`, which creates, lists and revokes the tokens with which new nodes join."""
 
     type = "join-token"
     help = "Join tokens for new nodes."
@@ -157,7 +157,7 @@ class _Tokens:
 
 
 class _Nodes:
-    """`sys/join-node`."""
+    """Serves `sys/join-node`, which manages the records of the nodes that were admitted to the cluster."""
 
     type = "join-node"
     help = "The nodes that were admitted to the cluster."

@@ -29,7 +29,12 @@ _Address = Annotated[str, msgspec.Meta(min_length=3, max_length=300)]
 
 
 class JoinToken(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """fingerprint: identifies the CA. addresses: API addresses, host:port. secret: 256 random bits."""
+    """The contents of a token with which a new node joins the cluster.
+
+    fingerprint: identifies the CA.
+    addresses: API addresses, host:port.
+    secret: 256 random bits.
+    """
 
     fingerprint: _Exactly32
     addresses: Annotated[tuple[_Address, ...], msgspec.Meta(min_length=1, max_length=ADDRESSES_MAX)]

@@ -171,11 +171,11 @@ def gather(data_dirs: Sequence[Path], reports: Sequence[Path]) -> list[Survivor]
 
 
 Probe = Callable[[str], bool]
-"""Whether something accepts connections at host:port."""
+"""Tests whether a program accepts connections at host:port, to confirm that a lost member is down."""
 
 
 def accepts(address: str) -> bool:
-    """Whether something accepts connections at host:port."""
+    """Tests whether a program accepts connections at host:port, to confirm that a lost member is down."""
     try:
         with socket.create_connection(parse_address(address), timeout=PROBE_TIMEOUT_S):
             return True

@@ -43,7 +43,7 @@ class Gaps:
 
 
 async def find_gaps(consensus: Consensus, barrier: Barrier) -> Gaps:
-    """Return the gaps in the current state."""
+    """Return the mounts and namespaces for which this cluster has no data."""
     txn = Transaction(consensus, barrier)
     paths: list[str] = []
     prefixes: set[str] = set()

@@ -40,7 +40,7 @@ Step = Callable[[], Awaitable[float]]
 COMMIT_S = 10.0
 
 MEMBER_S = 5.0
-"""How long a member has to report its version."""
+"""How long a cluster member has to report the feature level that it supports, in seconds."""
 
 
 class NodeReplication(Replication):

@@ -1,4 +1,4 @@
-"""Promotion with its warnings, and the dry run."""
+"""Promotes a secondary cluster to primary, or reports in a dry run what a promotion would warn about."""
 
 from __future__ import annotations
 

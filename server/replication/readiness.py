@@ -19,7 +19,7 @@ from holdfast.storage.keys import CLEAR_NAMES_END
 from holdfast.storage.transaction import Transaction
 
 EVERY_S = 600.0
-"""How often an unsealed secondary repeats the check."""
+"""How often an unsealed secondary checks whether it could serve after a promotion, in seconds."""
 
 POLL_S = 1.0
 
@@ -42,7 +42,7 @@ class CheckResult:
 
 
 class Readiness:
-    """Runs the check on the leader of a secondary. barrier: returns the open barrier; raises Sealed."""
+    """Checks on its leader that a secondary could serve if promoted. barrier: returns the barrier; raises Sealed."""
 
     def __init__(
         self, replication: Replication, raft: RaftNode, barrier: Callable[[], Barrier], runtime: Runtime
@@ -79,7 +79,7 @@ class Readiness:
         return ("the data has not been checked yet",) if result is None else result.problems
 
     async def step(self) -> float:
-        """Run the check if it is due. A step of a LeaderLoop."""
+        """Check whether this secondary could serve after a promotion, if that is due. A step of a LeaderLoop."""
         if (
             self._raft.leader_term()
             and self.copied
@@ -106,7 +106,7 @@ class Readiness:
         return result
 
     def _subject(self) -> object:
-        """Return a value that changes whenever a result stops applying."""
+        """Return a value that changes whenever the last readiness check of this secondary stops applying."""
         bookmark = self._replication.receiver.current
         copy = None if bookmark is None else (bookmark.epoch, bookmark.whole_at, bookmark.restored_at)
         return self._raft.leader_term(), copy

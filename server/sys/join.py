@@ -35,7 +35,7 @@ guessed.
 """
 
 UNDER_WAY_MAX = 4
-"""The maximum number of concurrent attempts."""
+"""The maximum number of concurrent attempts to join the cluster with a token."""
 
 RETRY_S = 0.2
 
@@ -82,7 +82,7 @@ class Redemption:
         self._attempts = Attempts(runtime.monotonic)
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for redeeming a join token."""
         redeem = act(self._redeem, "Redeem a join token and add the node.", REDEEMED, guard=Guard.NOTHING)
         return [
             sys_mount(

@@ -114,7 +114,7 @@ class KeyPaths:
         consensus.on_role_change(self._role_changed)
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for rekey, root token generation and key rotation."""
         read, update, delete, shares = Operation.READ, Operation.UPDATE, Operation.DELETE, Guard.SHARES
         verification = {
             read: act(self._verification, "Read the progress of the rekey.", guard=shares),

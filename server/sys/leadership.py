@@ -27,7 +27,7 @@ class LeadershipPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for the leader, HA status, step-down and host information paths."""
         read = Operation.READ
         leader = act(self._leader, "Read which node is the leader.", guard=Guard.NOTHING, on_leader=False)
         step_down = act(self._step_down, "Transfer leadership to another node.")

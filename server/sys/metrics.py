@@ -53,7 +53,7 @@ class ObservingPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for a node's metrics, in-flight requests, loggers and configuration."""
         read, update, delete = Operation.READ, Operation.UPDATE, Operation.DELETE
         form = {
             "format": Text(

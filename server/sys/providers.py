@@ -66,7 +66,7 @@ class SealProviderPaths:
         serve_member(calls, HEALTH_CALL, self._serve_health, runtime.on_fatal)
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for managing auto-unseal providers."""
         name = {"name": "The name of the provider."}
         look = act(self._list, "List the auto-unseal providers and their health on each member.", on_leader=False)
         test = act(self._test, "Test the auto-unseal provider from this node.", on_leader=False)

@@ -85,7 +85,7 @@ class RaftPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for cluster membership and autopilot."""
         read, update = Operation.READ, Operation.UPDATE
         change = act(self._set_autopilot, "Change the autopilot configuration.", _AUTOPILOT)
         return [

@@ -138,7 +138,7 @@ class SealPaths:
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for initialization, sealing, unsealing and health."""
         read, update, public = Operation.READ, Operation.UPDATE, Guard.NOTHING
         init = {
             read: act(self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False),

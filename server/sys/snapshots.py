@@ -42,7 +42,7 @@ class SnapshotPaths:
         self._schedule = schedule
 
     def mounts(self) -> Sequence[SystemMount]:
-        """Return the system mounts for these paths."""
+        """Return the system mounts for restoring snapshots and reporting on scheduled ones."""
         read, update = Operation.READ, Operation.UPDATE
         name = {"name": f'The schedule\'s name, which is always "{SCHEDULE}".'}
         may_save = read, SNAPSHOT_PATH

@@ -75,7 +75,7 @@ class MetricsServer:
 
     @property
     def port(self) -> int:
-        """The port it listens on."""
+        """The port on which the metrics endpoint listens."""
         assert self._server is not None, "not started"
         return int(self._server.sockets[0].getsockname()[1])
 

@@ -24,13 +24,13 @@ from holdfast.cluster.peer.stats import RateLimitedLog
 from holdfast.core.request import Request
 
 PROBE_S = 0.05
-"""The interval of the timer while requests arrive."""
+"""The interval at which the event loop's lag is measured while requests arrive, in seconds."""
 
 STALL_S = 0.25
-"""A longer lag is a stall."""
+"""The event loop lag above which a stall is reported, in seconds."""
 
 SAMPLE_S = 0.1
-"""The thread looks this often, and samples the stack if the timer is this late: at least once in every stall."""
+"""How often a thread checks the event loop, and the lag at which it samples the loop's stack, in seconds."""
 
 ACTIVE_PROBES = 10
 """After this many probes without a request, the node counts as idle."""
@@ -47,7 +47,12 @@ class Sample(NamedTuple):
 
 
 class LoopLagMonitor:
-    """on_lag: takes every measurement, in seconds. on_stall: counts a stall. route: see `Inspector.route`."""
+    """Measures the event loop's lag and logs what the loop was running during a stall.
+
+    on_lag: takes every measurement, in seconds.
+    on_stall: counts a stall.
+    route: returns a request's path in a form that may be logged.
+    """
 
     def __init__(
         self,
@@ -64,7 +69,7 @@ class LoopLagMonitor:
         self._logs = defaultdict[int, RateLimitedLog](
             lambda: RateLimitedLog(structlog.get_logger(__name__), clock=clock, interval_s=LOG_INTERVAL_S)
         )
-        """By the binary logarithm of the lag, so that a short stall does not suppress the report of a long one."""
+        """The stall logs by the binary logarithm of the lag, so that a short stall does not suppress a long one."""
         self._timer: asyncio.TimerHandle | None = None
         self._reports: set[asyncio.Task[None]] = set()
         self._due_s = self._cpu_s = 0.0
@@ -88,7 +93,7 @@ class LoopLagMonitor:
         self._active.set()
 
     def note_request(self) -> None:
-        """Measure closely from now on, because a request has arrived."""
+        """Measure the event loop's lag more often from now on, because a request has arrived."""
         idle, self._probes_left = not self._probes_left, ACTIVE_PROBES
         if idle and self._timer is not None:
             if self._due_s > self._clock() + PROBE_S:
@@ -136,7 +141,10 @@ class LoopLagMonitor:
 
 
 def _current_frame(thread: int) -> FrameType | None:
-    """In Python 3.11, a garbage collection inside `_current_frames` can deadlock the interpreter."""
+    """Return the event loop thread's current stack frame.
+
+    In Python 3.11, a garbage collection inside `_current_frames` can deadlock the interpreter.
+    """
     enabled = gc.isenabled()
     gc.disable()
     try:

@@ -25,7 +25,7 @@ CREATION = """CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UN
 
 
 class Postgres:
-    """See the module. It runs as the user postgres where the tests run as root, which it refuses."""
+    """A PostgreSQL server on loopback. It refuses to run as root, so under root it runs as the user postgres."""
 
     def __init__(self, folder: Path, address: str, port: int, *, tls: bool) -> None:
         self._programs, self._folder = Path(require("initdb")).resolve().parent, folder

@@ -19,7 +19,7 @@ _FILE_BYTES_MAX = 64 * 1024
 
 
 class _Entry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="type"):
-    """A provider's entry."""
+    """The node.yaml entry with a node's credentials for one auto-unseal provider."""
 
 
 class TransitCredentials(_Entry, frozen=True, kw_only=True, tag="transit"):
@@ -88,7 +88,7 @@ Credentials = (
 )
 
 KINDS = ("transit", "awskms", "azurekeyvault", "gcpckms", "pkcs11", "age")
-"""The valid values of `type`."""
+"""The auto-unseal provider types that `seal.providers` in node.yaml accepts."""
 
 Entry = TypeVar("Entry", bound=_Entry)
 

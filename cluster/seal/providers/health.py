@@ -30,7 +30,7 @@ class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _Row(NamedTuple):
-    """A table row. `began_s` is the monotonic start time of the last reported attempt."""
+    """The latest health check result of one auto-unseal provider. `began_s` is that check's monotonic start time."""
 
     record: ProviderRecord
     status: ProviderStatus

@@ -64,13 +64,13 @@ class ProviderList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def encode(providers: ProviderList) -> bytes:
-    """Encode the record."""
+    """Encode the list of auto-unseal providers for storage."""
     assert _well_formed(providers)
     return encode_after_format(providers)
 
 
 def decode(value: bytes) -> ProviderList:
-    """Decode the record. Raise Corruption if this version cannot read it."""
+    """Decode the stored list of auto-unseal providers. Raise Corruption if this version cannot read it."""
     providers = decode_after_format(value, ProviderList, "the record of the unseal providers")
     if not _well_formed(providers):
         raise Corruption("the record of the unseal providers is damaged: restore it from a peer or a snapshot")

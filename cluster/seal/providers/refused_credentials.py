@@ -29,7 +29,7 @@ class RefusedCredentials:
         self._change({**self._spent, name: digest})
 
     def keep(self, names: Collection[str]) -> None:
-        """Delete the entries of all other providers."""
+        """Delete the rejected credentials' digests of all auto-unseal providers except the given ones."""
         self._change({name: digest for name, digest in self._spent.items() if name in names})
 
     def _change(self, spent: dict[str, str]) -> None:

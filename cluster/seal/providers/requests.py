@@ -55,5 +55,5 @@ class ProviderCalls(Protocol):
         ...
 
     def keep(self, names: Collection[str]) -> None:
-        """Discard the state of all other providers."""
+        """Discard the state of all auto-unseal providers except the given ones."""
         ...

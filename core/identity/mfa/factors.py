@@ -20,7 +20,7 @@ from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
 
 WAIT_S = 900
-"""The initial delay in seconds."""
+"""The initial delay after too many wrong MFA codes, in seconds."""
 
 WAIT_S_MAX = 86_400
 
@@ -66,7 +66,7 @@ async def load(view: StorageView, entity_id: str, method_id: str) -> Factor | No
 
 
 def put(view: StorageView, entity_id: str, method_id: str, factor: Factor) -> None:
-    """Store a factor."""
+    """Store an entity's TOTP secret for one MFA method."""
     view.put(factor_path(entity_id, method_id), msgspec.msgpack.encode(factor))
 
 

@@ -301,7 +301,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 def mfa_mounts() -> Sequence[SystemMount]:
-    """Return the system mounts to add to the router."""
+    """Return the system mounts for validating the MFA codes of a login."""
     validate = OperationSpec(
         _validate, "Complete a pending login by validating its MFA codes.", _VALIDATE, in_turn=False
     )

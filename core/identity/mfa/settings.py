@@ -19,10 +19,10 @@ from holdfast.storage.transaction import Transaction
 SETTINGS_NAME = "mfa"
 
 METHODS_MAX = ENFORCEMENTS_MAX = 100
-"""The maximum numbers per namespace."""
+"""The maximum numbers of MFA methods and of login enforcements per namespace."""
 
 _BYTES_MAX = 256 * 1024
-"""The maximum size of the whole record."""
+"""The maximum stored size of a namespace's MFA settings, in bytes."""
 
 
 class Method(msgspec.Struct, frozen=True, kw_only=True):

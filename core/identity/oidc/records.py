@@ -152,7 +152,6 @@ class Store:
         return None if record is None else decode(record, kind)
 
     def put(self, path: str, record: T) -> None:
-        """Store a record."""
         self.view.put(path, msgspec.msgpack.encode(record))
 
     async def key(self, name: str) -> Key | None:

@@ -49,7 +49,7 @@ _NUMBER = {"number": "Number of the credential."}
 
 
 class LeaseEngine:
-    """The test engine."""
+    """A secrets engine for tests, which issues numbered credentials with leases."""
 
     type = "leasing"
     help = "Numbered credentials with leases, for tests."
@@ -123,7 +123,7 @@ class LeaseEngine:
         view.delete(f"live/{number}")
 
     async def renew(self, context: LeaseContext, view: StorageView) -> None:
-        """Count the renewal."""
+        """Count a renewal of the test credential's lease."""
         number = context.private["number"]
         live = _read(await view.get(f"live/{number}"))
         view.put(f"live/{number}", json.dumps({**live, "renewed": live["renewed"] + 1}).encode())

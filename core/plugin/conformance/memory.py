@@ -49,7 +49,7 @@ class MemoryView:
         return parse(await self.get(path))
 
     async def feature_level(self) -> FeatureLevel:
-        """The level that the test has set."""
+        """Return the cluster feature level that the test has set."""
         return self.level
 
     def delete(self, path: str) -> None:

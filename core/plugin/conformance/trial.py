@@ -16,10 +16,10 @@ import msgspec
 from holdfast.common import json_codec
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.plugin.acting import ACT_S, ActContext, NothingDone
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.side_effects import ACT_S, ActContext, NothingDone
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import HoldfastError
 
@@ -72,7 +72,7 @@ class Run:
     outcomes: list[Outcome]
 
     def answers(self) -> list[tuple[Any, Any, str]]:
-        """Return what the clients saw."""
+        """Return the responses that the clients of the sample requests received."""
         return [
             (o.response.data if o.response else None, o.response.auth if o.response else None, type(o.error).__name__)
             for o in self.outcomes
@@ -80,7 +80,7 @@ class Run:
 
 
 def leave_empty(view: MemoryView) -> None:
-    """Store nothing."""
+    """Store nothing; the default preparation of the storage before the sample requests run."""
 
 
 class _Declared:

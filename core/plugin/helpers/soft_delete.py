@@ -57,7 +57,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
-    """Update the settings. They apply to objects deleted afterwards."""
+    """Update the mount's soft delete settings. They apply to objects deleted afterwards."""
     before = await rules(view)
     days, protects = ctx.data["days"], ctx.data["purge_protection"]
     if before.purge_protection and (protects is False or (days or before.days) < before.days):

@@ -47,7 +47,7 @@ def type_of(value: str) -> tuple[bool, TokenType]:
 
 
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored parameters. Durations are in seconds; 0 means unset."""
+    """The stored `token_*` parameters of an auth method's user or role. Durations are in seconds; 0 means unset."""
 
     token_ttl: int = 0
     token_max_ttl: int = 0

@@ -4,7 +4,7 @@ acme/config                    the configuration (`Config`)
 acme/secret                    the 32-byte HMAC key for nonces
 acme/used/<slot>/<nonce>       a used nonce
 acme/accounts/<id>             an account (`Account`)
-acme/keys/<thumbprint>/<hash>  the id of the account with this key in a directory; `mark_of` computes <hash>
+acme/keys/<thumbprint>/<hash>  the id of the account with this key in a directory; `directory_hash` computes <hash>
 acme/eab/<id>                  an unused EAB key (`EabKey`)
 acme/orders/<day>/<id>         an order (`Order`)
 acme/authz/<day>/<id>          an authorization (`Authorization`)
@@ -45,7 +45,7 @@ _ID = re.compile(r"[0-9]{1,6}-[0-9a-f]{32}")
 class Config(Record, frozen=True, kw_only=True):
     """The ACME configuration. The fields are Vault's, except for allowed_addresses.
 
-    allowed_addresses: the networks that validation may connect to; see `validation.may_be_asked` for the default.
+    allowed_addresses: the networks that validation may connect to; see `validation.is_address_allowed` for the default.
     """
 
     enabled: bool = False

@@ -35,7 +35,7 @@ _ADDRESSES_MAX = 4
 class Challenge:
     """A challenge to validate. host: a DNS name or IP address. answer: the key authorization.
 
-    resolver: the "address:port" of a DNS server, or empty for the system's. allowed: see `may_be_asked`."""
+    resolver: the "address:port" of a DNS server, or empty for the system's. allowed: see `is_address_allowed`."""
 
     kind: str
     host: str
@@ -107,7 +107,7 @@ async def _addresses(challenge: Challenge) -> list[IpAddress]:
 
 
 async def _lookups() -> Any:
-    """Import `lookups.py` without blocking the event loop."""
+    """Import the module that makes DNS queries, without blocking the event loop."""
     return await asyncio.to_thread(import_module, f"{__package__}.lookups")
 
 

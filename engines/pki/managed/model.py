@@ -97,7 +97,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
 
     id: identifies the certificate in the storage paths of its keys.
     role: the role that the policy's author was authorized for; no other role signs. Empty if no role signs, and in
-        records written by 0.2.0, which ignores and drops this field (see `certifying.by_role`).
+        records written by 0.2.0, which ignores and drops this field (see `policy_issuance.sign_with_role`).
     longest_s: the mount's maximum TTL when the policy was written.
     failed, again_at: the error of the last failed renewal, and the time of the retry.
     protected: whether the certificate was deleted under purge protection.

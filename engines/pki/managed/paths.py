@@ -1,4 +1,4 @@
-"""The API paths of managed certificates."""
+"""The API paths of managed certificates, which the mount stores with their keys and renews automatically."""
 
 from __future__ import annotations
 

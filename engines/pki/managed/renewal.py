@@ -21,7 +21,7 @@ log = structlog.stdlib.get_logger(__name__)
 async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: PeriodicContext, view: StorageView) -> bool:
     """Renew or purge one certificate that is due, and return whether there was one.
 
-    Handling one certificate per transaction keeps write conflicts rare. `hsm_keys.renewed` describes `planned`.
+    Handling one certificate per transaction keeps write conflicts rare. `hsm_keys.renew_version` describes `planned`.
     """
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
     for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):

@@ -18,7 +18,7 @@ FOLDER, KEYS, DUE = "managed", "managed-keys", "managed-due"
 
 DELETED = {"kind": "certificate_deleted"}
 DISABLED = {"kind": "version_disabled"}
-"""Error details by which a gateway identifies these errors."""
+"""The error details by which gateways recognize the use of a disabled version of a managed certificate."""
 
 
 async def find(view: StorageView, name: str) -> ManagedCertificate | None:

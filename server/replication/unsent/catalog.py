@@ -27,7 +27,7 @@ _AREA = re.compile(r"((?:shared|local)/(?:ns/([^/]+)/)?(?:core/)?(mount/[^/]+|[^
 
 
 class Catalog:
-    """The changes that were retained at one fork. Use `load`."""
+    """The unreplicated changes that this cluster retained when another was promoted. Create it with `load`."""
 
     def __init__(self, retained: Retained, now: datetime) -> None:
         self._retained = retained

@@ -34,22 +34,26 @@ class Plan:
     records: Mapping[str, Action] = field(default_factory=dict)
 
     def put(self, path: str, value: bytes) -> None:
-        """Add a write."""
+        """Add a write to the plan for re-applying an unreplicated change."""
         self.writes[path] = value
 
     def delete(self, path: str) -> None:
-        """Add a deletion."""
+        """Add a deletion to the plan for re-applying an unreplicated change."""
         self.writes[path] = None
 
     @property
     def status(self) -> str:
-        """`pending`, `conflict` or `blocked`."""
+        """Whether the unreplicated change can be re-applied: `pending`, `conflict` or `blocked`."""
         return "blocked" if self.blocked else "conflict" if self.conflict else "pending"
 
 
 @dataclass(frozen=True)
 class Change:
-    """path: the API path, with its namespace. plan: returns None if the present state already includes the change."""
+    """An unreplicated change that an operator can re-apply at the new primary.
+
+    path: the API path, with its namespace.
+    plan: returns how to re-apply it, or None if the present state already includes the change.
+    """
 
     path: str
     kind: str

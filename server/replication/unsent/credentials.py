@@ -16,7 +16,11 @@ from holdfast.storage.transaction import Transaction
 async def plan_token(
     retained: Retained, store: str, token_hash: str, indexes: Sequence[str], txn: Transaction
 ) -> Plan | None:
-    """store: the storage path of the namespace's tokens. indexes: the retained records that point to the token."""
+    """Plan how to re-apply an unreplicated change to a token.
+
+    store: the storage path of the namespace's tokens.
+    indexes: the retained records that point to the token.
+    """
     path = f"{store}/id/{token_hash}"
     record, present_record = retained.value(path), await txn.get(path)
     if record == present_record:
@@ -41,7 +45,10 @@ async def plan_token(
 
 
 async def plan_lease(retained: Retained, lease_id: str, txn: Transaction) -> Plan | None:
-    """A lease that is gone here was already revoked in the external system, so only its records are removed."""
+    """Plan how to re-apply an unreplicated change to a lease.
+
+    A lease that is gone here was already revoked in the external system, so only its records are removed.
+    """
     record = retained.value(f"{leases.LEASES_PREFIX}/entry/{lease_id}")
     ours = None if record is None else lease_entries.decode(record)
     present = await leases.load(txn.view(leases.LEASES_PREFIX), lease_id)

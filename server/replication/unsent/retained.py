@@ -30,13 +30,13 @@ class Entry:
 
     @property
     def value(self) -> bytes | None:
-        """The plaintext."""
+        """The decrypted value of the unreplicated write."""
         return None if self.ciphertext is None else self.barrier.decrypt(self.key, self.ciphertext)
 
 
 @dataclass
 class Retained:
-    """Everything that was retained at one fork. entries: by storage path."""
+    """All unreplicated records that this cluster retained at one promotion of another. entries: by storage path."""
 
     epoch: str
     fork: Fork
@@ -60,7 +60,7 @@ class Retained:
 async def open_retained(
     parts: Iterable[UnsentPart], open_keyring: Callable[[bytes], Keyring]
 ) -> AsyncIterator[list[Retained]]:
-    """The retained data by fork, oldest first. Values can be decrypted until the context exits."""
+    """Provide the unreplicated data of each promotion, oldest first. Values are readable until the context exits."""
     barriers: dict[bytes, Barrier] = {}
     by_fork: dict[tuple[str, Fork], Retained] = {}
     try:

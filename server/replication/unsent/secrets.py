@@ -25,7 +25,11 @@ META = "meta/"
 
 @dataclass(frozen=True)
 class RetainedSecret:
-    """mount: the storage path of the mount, ending in "/". name: the secret's path within the mount."""
+    """A KV secret whose change did not reach the promoted cluster.
+
+    mount: the storage path of the mount, ending in "/".
+    name: the secret's path within the mount.
+    """
 
     retained: Retained
     mount: str
@@ -38,12 +42,12 @@ class RetainedSecret:
 
     @property
     def metadata(self) -> Secret | None:
-        """None if the secret was deleted."""
+        """The unreplicated secret's decoded metadata; None if the secret was deleted."""
         return records.decode_secret(self.record)
 
     @property
     def revision(self) -> int:
-        """The revision of the change."""
+        """The revision of the secret's unreplicated change."""
         return self.retained.entries[self.mount + META + self.name].revision
 
     def body(self, secret: Secret, number: int) -> bytes | None:
@@ -53,7 +57,7 @@ class RetainedSecret:
         return decode_unversioned(self.record or b"").data
 
     def read(self) -> dict[str, Any]:
-        """The newest version. Raises NotFound and FailedPrecondition."""
+        """Return the newest version of the unreplicated secret. Raises NotFound and FailedPrecondition."""
         secret = self.metadata
         if secret is None:
             raise NotFound("the unsent change deleted this secret, so it has no data")
@@ -67,7 +71,7 @@ class RetainedSecret:
         return {"data": data, "version": secret.newest, "epoch": self.retained.epoch}
 
     async def plan(self, txn: Transaction, now: datetime, *, versioned: bool) -> Plan | None:
-        """versioned: whether the mount has versions at present."""
+        """Plan how to re-apply the secret at the primary. versioned: whether its mount is KV version 2 at present."""
         view, record, ours = txn.view(self.mount), self.record, self.metadata
         present_record = await view.get(META + self.name)
         if record == present_record:

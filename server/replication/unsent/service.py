@@ -1,4 +1,4 @@
-"""The operations on unsent changes."""
+"""Lists, reads and re-applies the changes that this cluster had and a promoted cluster lacked."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
 APPLIED_MAX = 1000
-"""How many changes one request applies."""
+"""The most unreplicated changes that one request re-applies."""
 
 LISTED_MAX = 1000
 """How many listed or skipped changes one response describes."""
@@ -44,8 +44,11 @@ class Page:
 
 @dataclass
 class ApplyResult:
-    """skipped: the first LISTED_MAX of the `skipped_count` changes that are blocked or have a conflict.
-    more: whether the request stopped at APPLIED_MAX."""
+    """The result of re-applying unreplicated changes at the primary.
+
+    skipped: the first LISTED_MAX of the `skipped_count` changes that are blocked or have a conflict.
+    more: whether the request stopped at APPLIED_MAX.
+    """
 
     applied: list[dict[str, Any]] = field(default_factory=list)
     skipped: list[dict[str, Any]] = field(default_factory=list)
@@ -54,8 +57,12 @@ class ApplyResult:
 
 
 class UnsentChanges:
-    """parts: the retained data. begin: starts a transaction on the present state. commit: commits a batch at the
-    primary and returns whether its preconditions held."""
+    """Lists, reads and re-applies the changes that did not reach a promoted cluster.
+
+    parts: the retained data.
+    begin: starts a transaction on the present state.
+    commit: commits a batch at the primary and returns whether its preconditions held.
+    """
 
     def __init__(
         self,

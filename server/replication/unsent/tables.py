@@ -17,7 +17,7 @@ _BEING_REMOVED = "the primary is still removing its data: retry later"
 
 
 def find_mount(table: MountTable, uuid: str) -> tuple[str, Mount] | None:
-    """A mount and its path."""
+    """Find a mount in a mount table, and return it with its path."""
     return next(((path, mount) for path, mount in table.mounts.items() if mount.uuid == uuid), None)
 
 

@@ -12,10 +12,10 @@ from support.ldap_samples import CREATION, DELETION, FakeDirectory
 from support.mounted_rig import MountedRig
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.acting import LATE_S, Deadline, NothingDone, in_order
 from holdfast.core.plugin.conformance.trial import START, Randomness
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.label_selectors import matches_selector
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, in_order
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws.client import AccessKey
 from holdfast.engines.aws.records import RootConfig

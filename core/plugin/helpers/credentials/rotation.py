@@ -66,7 +66,7 @@ S_contra = TypeVar("S_contra", contravariant=True)
 
 
 class SetsPassword(Protocol[R_contra, S_contra]):
-    """The type of `Rotation.set`."""
+    """A function that sets an account's password in the external system. It must be idempotent."""
 
     async def __call__(
         self, system: S_contra, role: R_contra, password: str, until: Deadline, /, *, again: datetime | None

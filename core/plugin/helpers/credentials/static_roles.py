@@ -66,7 +66,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         return Response(data={**self.to_response(ctx.fields["name"], role), **problem})
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Return the account's current credentials."""
+        """Return the current credentials of a static role's account."""
         role = await self.load(ctx, view)
         if not role.password:
             raise FailedPrecondition(

@@ -37,7 +37,7 @@ class Hsm(Protocol):
         ...
 
     async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:
-        """Import a key in the format of `import_form`. It cannot be exported afterwards."""
+        """Import a key, as PKCS #8 in DER or raw symmetric bytes. It cannot be exported afterwards."""
         ...
 
     async def use(

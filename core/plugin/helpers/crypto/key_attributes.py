@@ -18,7 +18,7 @@ from holdfast.proto.errors import FailedPrecondition
 ENCRYPT, DECRYPT, SIGN, VERIFY, WRAP, UNWRAP = "encrypt", "decrypt", "sign", "verify", "wrap", "unwrap"
 OPERATIONS = (ENCRYPT, DECRYPT, SIGN, VERIFY, WRAP, UNWRAP)
 _ALWAYS_ALLOWED = (DECRYPT, VERIFY, UNWRAP)
-"""Allowed outside a version's validity period, because ciphertexts and signatures outlive it."""
+"""The operations allowed outside a key version's validity period, because ciphertexts and signatures outlive it."""
 
 _LATEST_UNIX_S = 253_402_300_799  # the year 9999
 
