@@ -142,7 +142,7 @@ def _text(value: bool) -> str:  # noqa: FBT001
 
 
 class Denied(msgspec.Struct, frozen=True, kw_only=True):
-    """An entry of the deny list. created: in Unix seconds."""
+    """An entry of the role tag deny list. created: in Unix seconds."""
 
     format: int = 1
     tag: str

@@ -1,4 +1,4 @@
-"""What the attributes of a directory entry say about an account: its names, and whether it may log in. Pure."""
+"""Pure functions that read an account's names and login status from the attributes of its directory entry."""
 
 from __future__ import annotations
 

@@ -68,11 +68,11 @@ class Settings(Generic[T]):
         return PathSpec(self._path, operations, self._help)
 
     async def find(self, view: StorageView) -> T | None:
-        """Return the stored record, or the default."""
+        """Return the auth method's stored configuration, or the default."""
         return await find(view, self._path, self._kind) or self._default
 
     async def load(self, view: StorageView) -> T:
-        """Return the record. Raises FailedPrecondition if there is none."""
+        """Return the auth method's configuration. Raises FailedPrecondition if there is none."""
         settings = await self.find(view)
         if settings is None:
             raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")

@@ -210,7 +210,7 @@ class JwtMethod:
 
 
 class OidcMethod(JwtMethod):
-    """The same auth method under the type name `oidc`."""
+    """The JWT auth method under the type name `oidc`."""
 
     help = "Authenticate through an OpenID Connect provider, or with a JWT from a trusted issuer."
 

@@ -29,7 +29,7 @@ ATTEMPTS_MAX = 512
 """The limit on concurrent login attempts with a username."""
 
 ATTEMPTS_OF_MOUNT_MAX = 128
-"""The same limit per mount, so that a flood on one mount does not affect the others."""
+"""The limit on concurrent login attempts per mount, so that a flood on one mount does not affect the others."""
 
 NAMELESS_MAX = 4096
 """The limit on concurrent unauthenticated requests without a username, such as machine logins. It is high because these
@@ -37,7 +37,7 @@ are fast: rejecting one costs half as much as serving it, and a starting deploym
 """
 
 NAMELESS_OF_MOUNT_MAX = 2048
-"""The same limit per mount."""
+"""The limit on concurrent unauthenticated requests without a username, per mount."""
 
 
 class LoginThrottle:

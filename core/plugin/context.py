@@ -105,7 +105,7 @@ class AskElsewhere(Protocol):
 
 
 async def nobody(operation: Operation, path: str, data: Mapping[str, Any], /) -> Mapping[str, Any]:  # noqa: ARG001
-    """Implement AskElsewhere for a context without other mounts."""
+    """Reject a handler's request to another mount; the default for a context without other mounts."""
     raise FailedPrecondition("other mounts are not available in this context")
 
 

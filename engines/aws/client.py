@@ -51,7 +51,7 @@ _client_lock = threading.Lock()
 
 
 class AccessKey(msgspec.Struct, frozen=True):
-    """An access key."""
+    """An IAM access key."""
 
     key_id: str
     secret: str

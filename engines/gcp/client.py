@@ -74,7 +74,7 @@ class GoogleClient:
     def token_of(
         self, credentials: Credentials, scopes: tuple[str, ...], now: datetime, until: Deadline
     ) -> Mapping[str, Any]:
-        """Like `access_token`, but retry in case the key was just created and has not propagated yet."""
+        """Get an access token, retrying in case the key was just created and has not propagated yet."""
         return _retry_until_propagated(until, partial(self.access_token, credentials, scopes, now, until), (400, 404))
 
     def impersonated(
