@@ -146,7 +146,9 @@ class KubernetesEngine:
                         "Create or update the configuration. Omitted parameters keep their values.",
                         changes(_CONFIG),
                     ),
-                    Operation.DELETE: OperationSpec(self.delete_config, "Delete the configuration."),
+                    Operation.DELETE: OperationSpec(
+                        self.delete_config, "Delete the connection to the Kubernetes API server."
+                    ),
                 },
                 "The connection to the Kubernetes API server.",
             ),
@@ -163,7 +165,11 @@ class KubernetesEngine:
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.UPDATE: OperationSpec(self.creds, "Generate a token.", _CREDS, writes=True, in_turn=False)},
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.creds, "Generate a service account token for the role.", _CREDS, writes=True, in_turn=False
+                    )
+                },
                 "Generates service account tokens.",
                 captures=_ROLES.captures,
             ),
