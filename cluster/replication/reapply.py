@@ -59,9 +59,9 @@ class Reapplier:
         if extent.first != FIRST_KEY or batch.replicated is not None or not all(map(extent.has, batch.written)):
             raise FailedPrecondition("this secondary may not write these records: send the request to the primary")
         outcome = await self._propose(batch, timeout_s=COMMIT_S)
-        if isinstance(outcome, Applied):
-            return wire.encode(wire.Proposed(outcome.revision, applied=outcome.revision))
-        return wire.encode(wire.Proposed(self._raft.state.last_revision))
+        # The caller waits for a revision of this cluster. On a performance secondary, the outcome has its primary's.
+        applied = outcome.revision if isinstance(outcome, Applied) else 0
+        return wire.encode(wire.Proposed(self._raft.state.last_revision, applied=applied))
 
     async def _send(self, batch: Batch) -> wire.Proposed:
         primary, replication_state = self._receiver.primary, self._state_tracker.following

@@ -196,3 +196,14 @@ async def test_a_secondary_keeps_what_the_one_that_was_promoted_had_not_got() ->
         assert await c.value("x") == b"1"
         [part] = unsent.kept((await c.leader()).state)
         assert [stored[8:] for key, stored in part.records if key == secret_key("x")] == [b"only C has it"]
+
+
+@virtual
+async def test_reapplying_at_the_end_of_a_chain_waits_until_the_change_has_come_back() -> None:
+    async with chain() as (_, rome, milan):
+        for number in range(20):  # rome's revisions run ahead of london's
+            await write_there(rome, Batch(puts=(Put(local_key("token"), bytes([number])),)))
+        await in_step(milan, rome)
+        for value in (b"1", b"2", b"3", b"4", b"5"):
+            assert await (await milan.leading()).reapplier.commit(Batch(puts=(Put(secret_key("y"), value),)))
+            assert has(milan, secret_key("y"), value)
