@@ -291,6 +291,11 @@ class Cluster:
         return self.running_node()._replication.receiver.current
 
     @property
+    def copying(self) -> bool:
+        """Whether this cluster is running and has an unfinished copy."""
+        return self.node is not None and not self.node._replication.state_tracker.whole
+
+    @property
     def data_epoch(self) -> str:
         """The epoch of the shared data that this cluster serves or would serve when promoted; empty if unknown."""
         if self.following is None:

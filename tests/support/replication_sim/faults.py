@@ -42,14 +42,15 @@ async def interference(
 ) -> AsyncIterator[None]:
     """Inject, with some probability, a fault into a cluster or its primary while the body runs.
 
-    calls: the fault strikes at one of the first messages of these calls. Without any, it strikes at a random time.
+    calls: the fault strikes at one of the first messages of these calls; for COPY_CALLS, also at any message
+        during a copy. Without any, it strikes at a random time.
     """
     if not world.chance(probability):
         yield
         return
     loop, rng = asyncio.get_running_loop(), world.rng
     victim = rng.choice([cluster, cluster.upstream or cluster])
-    kind, messages = rng.choice(["crash", "cut", "blip", "blip"]), rng.randint(1, 4 if len(calls) > 1 else 2)
+    kind, messages = rng.choice(["crash", "cut", "blip", "blip"]), rng.randint(1, 3 if calls is COPY_CALLS else 2)
 
     def strike() -> None:
         world.counts["fault during a step"] += 1
@@ -64,7 +65,7 @@ async def interference(
 
     def count(name: str) -> None:
         nonlocal messages
-        if name in calls:
+        if name in calls or (calls is COPY_CALLS and cluster.copying):
             messages -= 1
             if messages == 0:
                 strike()

@@ -142,7 +142,7 @@ async def change_filter(world: World) -> None:
     history.filters.pop(entry.id, None)
     world.model.withheld.clear()
     path = f"{FILTERS_PATH}/{entry.id}"
-    async with interference(world, world.network.clusters[entry.site.name], COPY_CALLS):
+    async with interference(world, world.network.clusters[entry.site.name], COPY_CALLS, probability=0.6):
         if denied:
             await world.admin(cluster, "update", path, deny(denied))
         else:

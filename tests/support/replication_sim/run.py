@@ -104,7 +104,10 @@ async def _run(world: World) -> str:
 async def _take_steps(world: World) -> None:
     enabled = {step: weight for step, weight in STEPS.items() if world.chance(0.5) or step in _ALWAYS_ENABLED}
     taken = 0
-    for step in world.rng.choices(list(enabled), list(enabled.values()), k=4 * STEP_COUNT):
+    for drawn in world.rng.choices(list(enabled), list(enabled.values()), k=4 * STEP_COUNT):
+        # An unfinished copy is a brief state that matters most to a promotion.
+        urgent = topology.promote in enabled and any(cluster.copying for cluster in world.clusters)
+        step = topology.promote if urgent and world.chance(0.5) else drawn
         try:
             await step(world)
         except NotApplicable:

@@ -59,7 +59,7 @@ async def command_secondary(world: World, cluster: Cluster, command: str, data: 
         try:
             return await world.admin(cluster, "update", path, data, timeout_s=_COMMAND_S)
         except Unavailable:
-            if cluster.running_node()._replication.state_tracker.whole:
+            if not cluster.copying:
                 raise
     path = "sys/replication/dr/secondary/generate-operation-token"
     if (await cluster.request("read", f"{path}/attempt")).data["started"]:
@@ -88,7 +88,7 @@ async def promote_cluster(world: World, cluster: Cluster) -> None:
     model, earlier_epochs = world.model, set(world.model.histories)
     current_at = model.current_at.get(cluster.name, model.converged_at)
     data_epoch, filtered = cluster.data_epoch, following.mode is Mode.PERFORMANCE or following.upstream is not None
-    world.counts["promotion during a copy"] += cluster.bookmark is not None and not cluster.bookmark.whole
+    world.counts["promotion during a copy"] += cluster.copying
     returned = await _send_promotion(world, cluster)
     await start_cluster(world, cluster)
     if not await world.wait_until(lambda: not (cluster.following and cluster.following.promoting), 10):
@@ -148,7 +148,7 @@ async def _send_promotion(world: World, cluster: Cluster) -> bool:
 
 async def promote(world: World) -> None:
     """Promote a secondary, usually after its primary is lost, and preferably one that is receiving a copy."""
-    copying = [one for one in world.clusters if one.node is not None and one.bookmark and not one.bookmark.whole]
+    copying = [cluster for cluster in world.clusters if cluster.copying]
     cluster = world.pick(lambda cluster: cluster in copying if copying else not cluster.is_primary)
     upstream, disaster = cluster.upstream, world.rng.choice(["crash", "cut", "cut", "none"])
     if upstream is not None and disaster == "crash":
