@@ -241,6 +241,7 @@ class Receiver:
 
     async def _copy(self, primary: RemotePrimary, replication_state: ReplicationState, before: Bookmark | None) -> None:
         self.progress.state = "copying"
+        self._reached = 0  # it may be a revision of another primary
         before = before or Bookmark(epoch="", usable=True, restored_at=self._raft.state.restored_at)
         if not before.held(self._raft.state.restored_at).behind:
             await self._forget_replaced()

@@ -166,3 +166,22 @@ async def test_a_secondary_that_lacks_tokens_does_not_count_for_a_primary_that_i
             await a.write("x", b"2")
         await (await a.leading()).transitions.revoke("C")
         await a.write("x", b"3")
+
+
+@virtual
+async def test_a_secondary_waits_for_the_writes_of_a_new_primary_with_lower_revisions() -> None:
+    async with clusters("A", "B", "C") as (a, b, c):
+        await follow(b, a, Mode.PERFORMANCE)
+        for number in range(20):
+            await a.write("x", bytes([number]))
+        receiver = (await b.leading()).receiver
+        await receiver.reached((await a.leader()).state.last_revision)
+        await c.write("y", b"1")
+        await follow(b, c, Mode.PERFORMANCE)
+        await until(lambda: receiver.state.get(secret_key("y")), "the copy has arrived")
+        waiting = asyncio.ensure_future(receiver.reached((await c.leader()).state.last_revision + 1))
+        await asyncio.sleep(0)
+        assert not waiting.done()
+        await c.write("y", b"2")
+        await waiting
+        assert await b.value("y") == b"2"
