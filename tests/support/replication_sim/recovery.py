@@ -55,8 +55,17 @@ def _find_obstacles(world: World) -> dict[str, str]:
     obstacles |= {
         f"{cluster}'s {name}": "it has left" for cluster in world.clusters for name in _find_departed(cluster)
     }
+    obstacles |= {f"{cluster}'s fence": "it rejects writes" for cluster in world.clusters if _is_fenced(cluster)}
     primaries = [cluster.name for cluster in world.clusters if cluster.is_primary]
     return obstacles if len(primaries) == 1 else obstacles | {"primaries": str(primaries)}
+
+
+def _is_fenced(cluster: Cluster) -> bool:
+    try:
+        cluster.running_node()._replication.fence.check_writes()
+    except Unavailable:
+        return True
+    return False
 
 
 def _find_departed(cluster: Cluster) -> list[str]:
@@ -159,7 +168,6 @@ async def _reapply_unsent(world: World, primary: Cluster, values: Mapping[str, V
     lost = {secret: value for secret, value in model.durable.items() if values[secret] != value}
     if lost:
         await _remove_filters(world, primary, holders)
-        await world.wait_until(lambda: _accepts_writes(primary), 5)
     for secret, value in lost.items():
         world.trace.add(f"  recover {secret} = {value}")
         for holder in holders:
@@ -185,14 +193,6 @@ async def _remove_filters(world: World, primary: Cluster, holders: list[Cluster]
             world.history_of(primary).filters[entry.id] = ()
             world.model.withheld.clear()
     await converge(world)
-
-
-def _accepts_writes(primary: Cluster) -> bool:
-    try:
-        primary.running_node()._replication.fence.check_writes()
-    except Unavailable:
-        return False
-    return True
 
 
 async def _reapply_secret(world: World, holder: Cluster, primary: Cluster, secret: str, value: Value) -> bool:
