@@ -206,6 +206,12 @@ class Transitions(Secondaries):
             synced_ms = self._synced_ms()
             await self._wait_for_fencing(part)
             replication_state, part = self._secondary(mode)
+            if part.superseded is not None:  # it has forgotten its primary and siblings, and would announce to nobody
+                self._reporter.resume()
+                raise FailedPrecondition(
+                    f"{part.superseded.site.name} has just been promoted, and this cluster is about to follow it: check"
+                    " the status, and promote again only if this cluster should replace that one"
+                )
             await self._store(replication_state.with_following(replace(part, promoting=True)))
             return await self._become_primary(synced_ms)
 

@@ -18,7 +18,7 @@ from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import ACT_S
-from holdfast.proto.errors import Unavailable
+from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.decoding import encode_after_format
 from holdfast.storage.transaction import Transaction
 
@@ -183,6 +183,25 @@ async def test_a_cluster_reports_to_its_next_primary_immediately_after_its_own_p
         await until(lambda: paris.parts["a"].state_tracker.secondary, "paris is superseded")
         await asyncio.sleep(15)  # longer than the limit
         await write(london)
+
+
+@virtual
+async def test_a_waiting_promotion_is_rejected_when_a_sibling_is_promoted_first() -> None:
+    async with keyed_clusters("london", "paris", "berlin") as (london, paris, berlin):
+        for secondary in (paris, berlin):
+            await secondary.follow(london)
+        await set_fence(london, paris)
+        await asyncio.sleep(3)  # reports name the siblings
+        london.disconnect(paris)
+        first = asyncio.ensure_future(paris.promote())
+        await asyncio.sleep(10)
+        london.disconnect(berlin)
+        with pytest.raises(FailedPrecondition, match="paris has just been promoted"):
+            await berlin.promote()
+        await first
+        await berlin.catch_up(paris)
+        await asyncio.sleep(15)  # longer than the limit
+        await write(paris)
 
 
 @virtual
