@@ -213,6 +213,17 @@ class Cluster:
         if self._stopping is not None:
             await self._stopping
 
+    async def initialize(self) -> str:
+        """Start as a new cluster with empty disks, unseal it, and return its root token."""
+        self.crash()
+        await self.wait_until_stopped()
+        self.journal, self.home = MemoryStore(), MemoryHome()
+        await self.start()
+        created = await self.request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self.shares = created.data["keys"]
+        await self.unseal()
+        return created.data["root_token"]
+
     async def unseal(self) -> None:
         await self.wait_until_leading()
         for share in self.shares:

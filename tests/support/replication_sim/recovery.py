@@ -120,6 +120,9 @@ async def _repair(world: World) -> None:
             try:
                 await attach(world, cluster, primary)
             except FailedPrecondition as error:
+                if "was the first primary" in error.message:
+                    await _rebuild(world, cluster, primary)
+                    continue
                 if cluster.replication_state.upstream is None or not cluster.serves:
                     raise
                 world.trace.add(f"    {describe(error)}\n  {cluster}: disable dr/primary")
@@ -127,6 +130,20 @@ async def _repair(world: World) -> None:
     for cluster in world.clusters:
         for name in _find_departed(cluster):
             await revoke_secondary(world, cluster, name)
+
+
+async def _rebuild(world: World, cluster: Cluster, primary: Cluster) -> None:
+    """Replace the first primary with an empty cluster, as its rejection after a root key rotation asks."""
+    world.trace.add(f"  {cluster}: empty the data directory and enable it as a DR secondary of {primary}")
+    world.counts["rebuilt"] += 1
+    world.model.durable.clear()  # its unsent changes are gone
+    world.snapshots.pop(cluster.name, None)
+    await revoke_secondary(world, primary, cluster.name)
+    invited = await world.admin(primary, "update", "sys/replication/dr/primary/secondary-token", {"id": cluster.name})
+    root_token = await cluster.initialize()
+    await cluster.request(
+        "update", "sys/replication/dr/secondary/enable", {"token": invited.data["token"]}, token=root_token
+    )
 
 
 async def _check_secondaries(world: World, primary: Cluster, values: Mapping[str, Value]) -> None:

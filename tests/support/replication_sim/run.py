@@ -126,12 +126,8 @@ async def _take_steps(world: World) -> None:
 
 async def _set_up(world: World) -> None:
     """Create the primary london, its DR secondaries paris and berlin, and its performance secondary rome."""
-    london, root_tokens = world.london, {}
-    await asyncio.gather(*(cluster.start() for cluster in world.clusters))
-    for cluster in world.clusters:
-        created = await cluster.request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        cluster.shares, root_tokens[cluster] = created.data["keys"], created.data["root_token"]
-        await cluster.unseal()
+    london = world.london
+    root_tokens = {cluster: await cluster.initialize() for cluster in world.clusters}
     world.root_tokens = [root_tokens[london], root_tokens[world.rome]]
     world.has_static_role, fence_s = world.chance(0.4), world.rng.choice([0, 0, operators.FENCE_S])
     denied = world.rng.choice([FILTERED_MOUNTS[:1], FILTERED_MOUNTS[1:], FILTERED_MOUNTS])

@@ -141,7 +141,8 @@ async def _send_promotion(world: World, cluster: Cluster) -> bool:
         else:
             return True
         await asyncio.sleep(0.5)
-        if cluster.node is None or cluster.following is None or cluster.following.epoch != epoch:
+        following = cluster.following
+        if cluster.node is None or following is None or following.superseded or following.epoch != epoch:
             return False
     raise Violation(f"recovery: {cluster} cannot be promoted: {describe(failure)}")
 
