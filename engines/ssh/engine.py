@@ -64,7 +64,7 @@ _AUTHORITY: Mapping[str, Field] = {
 _CERTIFICATE: Mapping[str, Field] = {
     "valid_principals": Texts("The user names or host names for which the certificate is valid."),
     "cert_type": Text("The certificate type. Defaults to user.", choices=(USER, HOST)),
-    "ttl": Duration("The validity period of the certificate."),
+    "ttl": Duration("The validity period of the certificate.", default=0),
     "key_id": Text("The key id of the certificate, which sshd logs.", bytes_max=1024),
     "critical_options": Metadata("Critical options, such as force-command and source-address."),
     "extensions": Metadata("Extensions, such as permit-pty."),

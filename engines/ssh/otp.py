@@ -15,7 +15,7 @@ import msgspec
 
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.forms import Networks, contained
-from holdfast.engines.ssh.role import check_literals
+from holdfast.engines.ssh.role import allows_all, check_literals
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
@@ -85,7 +85,7 @@ async def password(ctx: HandlerContext, view: StorageView, role: PasswordRole) -
     ip, username = address(ctx.data["ip"]), ctx.data["username"] or role.default_user
     if not role.serves(ip):
         raise InvalidArgument("the role does not allow this IP address", field="ip")
-    if username != role.default_user and "*" not in role.allowed_users and username not in role.allowed_users:
+    if username != role.default_user and not allows_all(role.allowed_users) and username not in role.allowed_users:
         raise InvalidArgument("the role does not allow this username", field="username")
     key = str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
     record = Password(ip=ip, username=username, role_name=ctx.fields["role"])

@@ -16,6 +16,7 @@ from holdfast.proto.errors import InvalidArgument
 
 USER, HOST = "user", "host"
 ANY = "*"
+_LONE_WILDCARD = "contains * among other entries, where it is not a wildcard: list exact names, or only * to allow all"
 
 KEY_ID = "vault-{{token_display_name}}-{{public_key_hash}}"
 """Vault's default key id format, so that existing searches of sshd logs keep working."""
@@ -111,10 +112,12 @@ def check_patterns(role: Role) -> None:
             "allowed_critical_options does not support patterns: list the options, or leave it empty to allow all",
             field="allowed_critical_options",
         )
-    if ANY in role.allowed_domains:
+    if allows_all(role.allowed_domains):
         return
     for domain in role.allowed_domains:
         sample = check_template("allowed_domains", domain, enabled=role.allowed_domains_template)
+        if domain == ANY:
+            raise InvalidArgument(f"allowed_domains {_LONE_WILDCARD}", field="allowed_domains")
         if ANY in domain:  # OpenSSH accepts wildcard host principals, which can be allowed like any other name
             can_match = role.allow_bare_domains or any(
                 _is_host_of(role, domain, other) for other in role.allowed_domains
@@ -133,8 +136,15 @@ def check_literals(field: str, entries: Sequence[str], *, templated: bool | None
     """Raise InvalidArgument if a list of exact names contains a glob or an unusable template. `*` alone allows all."""
     for entry in entries:
         check_template(field, entry, enabled=templated)
-        if ANY in entry and ANY not in entries:
+        if entry == ANY and not allows_all(entries):
+            raise InvalidArgument(f"{field} {_LONE_WILDCARD}", field=field)
+        if ANY in entry and not allows_all(entries):
             raise InvalidArgument(f"{field} does not support globs: list exact names, or * to allow all", field=field)
+
+
+def allows_all(entries: Sequence[str]) -> bool:
+    """Return whether a list allows every name. As in Vault, `*` is a wildcard only if it is the only entry."""
+    return tuple(entries) == (ANY,)
 
 
 def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> tuple[str, ...]:
@@ -152,7 +162,7 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
         raise InvalidArgument(
             "valid_principals is missing: list the users or hosts that the certificate is for", field="valid_principals"
         )
-    if ANY not in allowed:
+    if not allows_all(allowed):
         expanded = _expand_templates(allowed, caller, uses=templated)
         matches = partial(_is_host_of, role) if kind == HOST else str.__eq__
         if not all(any(matches(name, pattern) for pattern in expanded) for name in requested):
@@ -172,7 +182,7 @@ def options(role: Role, requested: Mapping[str, str] | None) -> Mapping[str, str
 def extensions(role: Role, requested: Mapping[str, str] | None, caller: Caller) -> Mapping[str, str]:
     """Return the requested extensions or the role's defaults. Raise InvalidArgument if any is not allowed."""
     if requested:
-        if ANY not in role.allowed_extensions and not requested.keys() <= set(role.allowed_extensions):
+        if not allows_all(role.allowed_extensions) and not requested.keys() <= set(role.allowed_extensions):
             raise InvalidArgument("the role does not allow all of these extensions", field="extensions")
         return requested
     if not role.default_extensions_template:

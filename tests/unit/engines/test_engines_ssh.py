@@ -220,6 +220,9 @@ async def test_only_a_whole_metadata_value_expands_to_several_users(
     "role",
     [
         {"allowed_users": "admin-*"} | USERS,
+        {"allowed_users": "ada,*"} | USERS,
+        {"allowed_extensions": "permit-pty,*"} | USERS,
+        {"allowed_domains": "example.com,*", "allow_bare_domains": True} | HOSTS,
         {"allowed_users": "{{identity.entity.name}}"} | USERS,
         {"default_user": "{{identity.entity.name}}"} | USERS,
         {"default_extensions": {"login": "{{identity.entity.name}}"}} | USERS,
@@ -241,3 +244,31 @@ async def test_a_pattern_that_can_never_match_is_rejected_and_a_stored_one_is_re
         await node.ask("update", "ssh/roles/new", role)
     findings = (await node.ask("read", "sys/diagnostics"))["findings"]
     assert [finding["path"] for finding in findings if finding["path"].startswith("ssh/")] == ["ssh/roles/r"]
+
+
+async def test_a_stored_wildcard_among_other_entries_allows_only_those_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ca_role, "check_patterns", lambda _: None)
+    monkeypatch.setattr(otp, "check_otp_patterns", lambda _: None)
+    lists = {"allowed_users": "ada,*", "allowed_domains": "example.com,*", "allowed_extensions": "permit-pty,*"}
+    node = await ssh(USERS | HOSTS | lists)
+    await certificate(node, valid_principals="ada", extensions={"permit-pty": ""})
+    for request in (
+        {"valid_principals": "root"},
+        {"valid_principals": "example.org", "cert_type": "host"},
+        {"valid_principals": "ada", "extensions": {"permit-port-forwarding": ""}},
+    ):
+        with pytest.raises(InvalidArgument, match="does not allow"):
+            await certificate(node, **request)
+    role = {"key_type": "otp", "default_user": "ada", "allowed_users": "bob,*", "cidr_list": "10.0.0.0/8"}
+    await node.ask("update", "ssh/roles/otp", role)
+    with pytest.raises(InvalidArgument, match="does not allow this username"):
+        await node.ask("update", "ssh/creds/otp", {"ip": "10.0.0.1", "username": "root"})
+
+
+async def test_the_empty_strings_that_hvac_sends_for_unset_flags_and_durations_are_accepted() -> None:
+    node = await ssh(USERS)
+    unset = {"allowed_users_template": "", "allow_user_certificates": "", "ttl": "", "max_ttl": ""}
+    await node.ask("update", "ssh/roles/r", unset | HOSTS | {"allowed_domains": "*"}, lenient=True)
+    assert not (await node.ask("read", "ssh/roles/r"))["allow_user_certificates"]
+    request = {"public_key": PUBLIC, "valid_principals": "example.com", "cert_type": "host", "ttl": ""}
+    assert (await node.ask("update", "ssh/sign/r", request, lenient=True))["signed_key"]
