@@ -159,7 +159,7 @@ async def _login_of(
     every = tuple(dict.fromkeys((*groups, *(group for entry in own for group in entry.groups))))
     policies = {*config.params.token_policies, *(policy for entry in own for policy in entry.policies)}
     policies |= await policies_of(view, every)
-    login = config.params.login(name, display_name=name, metadata={"username": name})
+    login = config.params.login(name, display_name=name, metadata={"username": name}, case_insensitive=True)
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=every)
 
 

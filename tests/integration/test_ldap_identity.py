@@ -122,15 +122,18 @@ async def test_failed_logins_count_for_the_account(rig: Rig) -> None:
             await rig.login(name)
 
 
-@pytest.mark.parametrize("alias", ["ada@example.com", "Ada"], ids=["typed", "as-vault-spells-it"])
-async def test_an_existing_entity_gets_the_canonical_alias(rig: Rig, alias: str) -> None:
+@pytest.mark.parametrize(
+    ("alias", "afterwards"),
+    [("ada@example.com", "ada"), ("Ada", "Ada"), ("ADA", "ADA")],
+    ids=["typed", "as-vault-spells-it", "another-case"],
+)
+async def test_an_existing_entity_is_adopted(rig: Rig, alias: str, afterwards: str) -> None:
     await rig.start()
     entity_id = await rig.entity(alias, policies="kept")
     auth = await rig.login("ada")
     assert (auth["entity_id"], auth["identity_policies"]) == (entity_id, ["kept"])
-    assert [one["name"] for one in (await rig.node.ask("read", f"identity/entity/id/{entity_id}"))["aliases"]] == [
-        "ada"
-    ]
+    aliases = (await rig.node.ask("read", f"identity/entity/id/{entity_id}"))["aliases"]
+    assert [stored["name"] for stored in aliases] == [afterwards]
 
 
 @pytest.mark.parametrize("disabled", ["ada", "ada@example.com"])
