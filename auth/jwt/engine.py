@@ -20,6 +20,7 @@ from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import check_url, trust_of
 from holdfast.auth.common.jwt_claims import ALGORITHMS, Role
 from holdfast.auth.common.jwt_keys import Config
+from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
@@ -76,7 +77,8 @@ CONFIG: Mapping[str, Field] = {
 }
 ROLE: Mapping[str, Field] = {
     "role_type": Text(
-        "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider).",
+        "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider). The default is"
+        " oidc for a new role with allowed_redirect_uris, and otherwise jwt.",
         choices=("jwt", "oidc"),
         default=None,
     ),
@@ -392,7 +394,19 @@ def _check(role: Role) -> Sequence[str]:
     return warnings
 
 
-_ROLES = Roles(Role, ROLE, _check, gated=("max_age",))
+class _JwtRoles(Roles[Role]):
+    """The roles of the `jwt` and `oidc` auth methods."""
+
+    async def build_record(
+        self, ctx: HandlerContext, view: StorageView, before: Role | None
+    ) -> RecordWithWarnings[Role]:
+        """Build a role. A new role with redirect URIs defaults to role_type=oidc, as in Vault."""
+        if before is None and ctx.data["allowed_redirect_uris"]:
+            before = Role(role_type="oidc")
+        return await super().build_record(ctx, view, before)
+
+
+_ROLES = _JwtRoles(Role, ROLE, _check, gated=("max_age",))
 
 
 _SETTINGS = Settings(
