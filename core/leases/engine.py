@@ -208,8 +208,13 @@ class LeasesEngine:
     async def _revoke_force(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
         tokens = await revoke_tokens(ctx, txn, ctx.fields["prefix"].strip("/"))
-        if not await _ids_under(view, _prefix(ctx), 1):
+        ids = await _ids_under(view, _prefix(ctx), SYNC_MAX + 1 if ctx.vault_api else 1)
+        if not ids:
             return _tokens_revoked(tokens)
+        if ctx.vault_api and len(ids) <= SYNC_MAX:  # the job below removes the leases that fail here
+            hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
+            if not await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S):
+                return Response()
         await revocation_jobs.add(view, revocation_jobs.Job(prefix=_prefix(ctx), force=True), ctx.random_bytes)
         return Response(
             warnings=("the leases are removed even if revocation fails: verify that their secrets no longer work",)

@@ -294,6 +294,17 @@ async def test_force_ends_leases_whose_engine_fails() -> None:
     assert await rig.lease_records() == 0
 
 
+async def test_force_over_vaults_api_revokes_what_it_can_before_it_responds() -> None:
+    rig = await LeaseRig().start(failures=1)
+    await rig.ask("update", "lease/config/working", {"ttl": "60s"})
+    await rig.give(role="working")
+    await rig.give()
+    assert (await rig.whole("update", "sys/leases/revoke-force/lease", lenient=True)).warnings
+    assert len(await rig.gone()) == 1
+    await rig.keep()
+    assert (rig.observer.revocations["forced"], await rig.lease_records()) == (1, 0)
+
+
 async def test_a_disabled_mount_has_its_leases_taken_back_before_its_records_go() -> None:
     rig = await LeaseRig().start()
     taken: list[str] = []
