@@ -74,7 +74,9 @@ def command_lines(page: Path) -> Iterator[tuple[list[str], bool]]:
         found = re.search(r"(?:^|(?<!-u)[\s/(])(holdfastd?) (.*)", line)
         if found and not re.match(r"\s*(#|podman|useradd|systemctl|install|pip)", line):
             words = re.sub(r"\$\([^)]*\)", "x", found[2])
-            words = re.sub(r"'[^']*'", lambda quoted: re.sub(r"[#|;)<>&]", "x", quoted[0]), words)
+            words = re.sub(
+                r"""'[^']*'|"(?:\\.|[^"\\])*\"""", lambda quoted: re.sub(r"[#|;)<>&]", "x", quoted[0]), words
+            )
             words = re.sub(r"\s#.*|[|;)<>].*|\s&&.*", "", words)
             yield [found[1], *shlex.split(words.replace("…", "x"))], whole
 
