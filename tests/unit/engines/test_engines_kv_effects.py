@@ -34,6 +34,19 @@ async def test_shortening_the_recovery_window_needs_the_right_to_purge() -> None
     assert (await node.ask("update", "secret/data/app", VALUE))["version"] == 1
 
 
+@pytest.mark.parametrize("capabilities", ['["deny"]', '["read", "list"]'])
+async def test_a_broad_grant_does_not_purge_a_secret_whose_deletion_is_excluded(capabilities: str) -> None:
+    node, token = await with_secret("*", "read", "update", "delete")
+    rules = 'path "secret/*" { capabilities = ["read", "update", "delete"] }\n'
+    rules += f'path "secret/metadata/*" {{ capabilities = {capabilities} }}\n'
+    await node.ask("update", "sys/policies/acl/app", {"policy": rules})
+    with pytest.raises(PermissionDenied, match=r"secret\.delete"):
+        await node.ask("update", "secret/purge/app", token=token)
+    rules += 'path "secret/purge/*" { capabilities = ["update"] }'
+    await node.ask("update", "sys/policies/acl/app", {"policy": rules})
+    await node.ask("update", "secret/purge/app", token=token)
+
+
 @pytest.mark.parametrize("change", [{"key": ""}, {"replicas": ["elsewhere"]}])
 async def test_the_right_to_tag_does_not_change_who_can_read(change: dict[str, Any]) -> None:
     node, token = await with_secret("metadata/*", "patch")
