@@ -107,6 +107,9 @@ this limit the client would time out first and never learn the cause.
 _UNDELIVERED = (NotLeader, NoLeader, Unavailable)
 """Errors (these exact classes) after which a forwarded request was certainly not appended and may be retried."""
 
+_REJECTED_BY = "rejected_by"
+"""The error detail that distinguishes the leader's own Unavailable from a request that never reached the leader."""
+
 
 class _MustWrite(Exception):
     """The request must take the write path on the leader.
@@ -604,6 +607,10 @@ class Core:
                     return await self._audited(call, self._writes.commit(call))
                 except NotLeader:
                     pass
+                except Unavailable as error:
+                    if call.request.forwarded_by and type(error) is Unavailable:
+                        error.details[_REJECTED_BY] = self._node_id
+                    raise
             elif (leader_id := self._consensus.leader_id()) == self._node_id:
                 pass  # just elected
             elif call.request.forwarded_by:
@@ -617,9 +624,12 @@ class Core:
                         return await self._retries.until_leader_changes(leader_id, forwarding)
                     return await forwarding
                 except Unavailable as error:
-                    # A sealed leader changes nothing and transfers leadership to an unsealed node.
-                    handing_over = isinstance(error, Sealed) and clock() < handed_over_at
-                    if type(error) not in _UNDELIVERED and not handing_over:
+                    if isinstance(error, Sealed) or _REJECTED_BY in error.details:
+                        # A sealed leader transfers leadership, and a new leader is fenced until its secondaries have
+                        # reported. If the condition lasts, the client needs the leader's reason.
+                        if clock() >= handed_over_at:
+                            raise
+                    elif type(error) not in _UNDELIVERED:
                         raise
             await self._committer.pause(call, attempt)
             self._gate()

@@ -50,7 +50,7 @@ class Limits:
     writes_max: concurrent writes that hold or wait for an object lock.
     waiters_max: writes that wait for the same object.
     attempts_max: evaluations of a request that keeps conflicting.
-    hand_over_s: how long a follower waits for a sealed leader to transfer leadership.
+    hand_over_s: how long a follower retries a write that a sealed or unavailable leader rejects.
     pause_s_min, pause_s_max: the initial and the maximum backoff between attempts.
     """
 

@@ -115,6 +115,21 @@ async def test_a_sealed_leader_is_given_time_to_hand_over_and_no_more() -> None:
 
 
 @virtual
+async def test_a_follower_reports_why_the_leader_keeps_rejecting_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    leader, follower, _ = await pair()
+
+    async def reject(*_: Any, **__: Any) -> None:
+        raise Unavailable("stop-writes-after has stopped this primary")
+
+    monkeypatch.setattr(leader.consensus, "propose", reject)
+    clock = asyncio.get_running_loop().time
+    started = clock()
+    with pytest.raises(Unavailable, match="stop-writes-after"):
+        await follower.ask("update", "secret/data/x", PUT, timeout_s=10.0)
+    assert Limits().hand_over_s <= clock() - started < Limits().hand_over_s + 1
+
+
+@virtual
 async def test_forwarding_to_nobody_ends_with_the_deadline() -> None:
     node = await CoreNode().bootstrap()
     node.consensus.set_role(Role.FOLLOWER, leader_id="node-9")
