@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.mounts import tuning as mount_tuning
+from holdfast.core.mounts.kv_aliases import translate_kv_alias
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.table import (
     AUTH_PREFIX,
@@ -166,7 +167,8 @@ class MountsEngine:
                 )
         if len(table.mounts) >= MOUNTS_MAX:
             raise FailedPrecondition(f"the limit of {MOUNTS_MAX} mounts is reached: disable one first")
-        type_ = ctx.data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
+        data = translate_kv_alias(ctx.data) if ctx.vault_api and kind is Kind.SECRET else ctx.data
+        type_ = data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
         available = self._plugins[kind]
         if not _TYPE.fullmatch(type_) or type_ not in available:
             kind_name = "engine" if kind is Kind.SECRET else "auth method"
@@ -176,7 +178,7 @@ class MountsEngine:
         mount = new_mount(
             engine=type_,
             created=rfc3339(ctx.now),
-            options=self._options(kind, type_, ctx.data),
+            options=self._options(kind, type_, data),
             description=ctx.data["description"] or "",
             random_bytes=ctx.random_bytes,
             kind=kind,

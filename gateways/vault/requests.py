@@ -12,6 +12,7 @@ from urllib.parse import unquote_plus
 import msgspec
 
 from holdfast.common.json_codec import parse_object
+from holdfast.core.mounts.kv_aliases import translate_kv_alias
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import Call, consistency_of, mfa_of, request_id_of, timeout_of, token_of, wrap_ttl_of
 from holdfast.gateways.common.forms import parse_form, unquote
@@ -129,7 +130,7 @@ def parse_request(
     if path == _METRICS and accept.startswith(_OPEN_METRICS):
         parameters.setdefault("format", "prometheus")
     if operation is Operation.UPDATE and _MOUNT.fullmatch(path):
-        parameters = _translate_kv_alias(parameters)
+        parameters = translate_kv_alias(parameters)
     return VaultRequest(operation=operation, path=path, data=parameters, help=shows_help)
 
 
@@ -180,16 +181,7 @@ def _escape_ocsp_request(path: str) -> str:
 
 
 _MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
-_KV = {"kv": "1", "kv-v1": "1", "kv-v2": "2", "generic": "1"}
-
-
-def _translate_kv_alias(mount: dict[str, Any]) -> dict[str, Any]:
-    """Translate Vault's aliases of the kv engine in a mount request. As in Vault, `kv` defaults to version 1."""
-    version = _KV.get(mount.get("type", "")) if isinstance(mount.get("type"), str) else None
-    options = mount.get("options") or {}
-    if version is None or not isinstance(options, dict) or "version" in options:
-        return mount
-    return {**mount, "type": "kv", "options": {**options, "version": version}}
+"""Translated here as well as in the core, because a leader that runs 0.2.0 does not know the aliases."""
 
 
 def path_of(raw_path: bytes) -> str:

@@ -53,6 +53,14 @@ async def table_of(node: CoreNode) -> Namespaces:
     return await stored_namespaces(Transaction(node.consensus, node.barrier))
 
 
+@pytest.mark.parametrize(("alias", "version"), [("kv-v2", "2"), ("kv-v1", "1"), ("kv", "1")])
+async def test_vault_names_of_the_kv_engine_work_with_the_namespace_in_the_path(alias: str, version: str) -> None:
+    node = await made("a")
+    await node.ask("update", "a/sys/mounts/new", {"type": alias}, lenient=True)
+    mount = await node.ask("read", "a/sys/mounts/new")
+    assert (mount["type"], mount["options"]["version"]) == ("kv", version)
+
+
 async def test_one_path_in_two_namespaces_is_two_secrets_and_is_reached_by_name_or_by_path() -> None:
     node = await made("a", "a/b")
     await node.ask("update", "kv/data/x", {"data": {"in": "a"}}, namespace="a")
