@@ -14,7 +14,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTab
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
-from holdfast.server.replication.unsent import credentials, tables
+from holdfast.server.replication.unsent import credentials, revocations, tables
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
@@ -99,9 +99,12 @@ class Catalog:
         known = self._mounts.get(name.removeprefix("mount/"))
         return scope.path + (f"{name}/" if known is None else known[0])
 
-    def _is_kv(self, name: str) -> bool:
+    def _mount_type(self, name: str) -> str:
         known = self._mounts.get(name.removeprefix("mount/"))
-        return known is not None and known[1].type == "kv"
+        return "" if known is None else known[1].type
+
+    def _is_kv(self, name: str) -> bool:
+        return self._mount_type(name) == "kv"
 
     def _change(self, path: str, kind: str, plan: Planner) -> Change:
         return Change(path, kind, self._retained.epoch, plan)
@@ -154,7 +157,10 @@ class Catalog:
             deleted = {path for path in paths if self._retained.entries[f"{area}/{path}"].ciphertext is None}
             paths = [path for path in paths if not belongs_to_a_secret(path, owners, deleted=path in deleted)]
         if paths:
-            plan = partial(self._plan_engine, scope, uuid, self._records(area, paths))
+            planner = self._records(area, paths)
+            if self._mount_type(name) == "pki":
+                planner = partial(revocations.plan_pki, self._retained, f"{area}/", paths)
+            plan = partial(self._plan_engine, scope, uuid, planner)
             yield self._change(self._mount_path(scope, name), "engine", plan)
 
     async def _plan_secret(self, scope: Scope, uuid: str, secret: RetainedSecret, txn: Transaction) -> Plan | None:
@@ -187,7 +193,7 @@ class Catalog:
             plan = partial(credentials.plan_token, self._retained, area, token_hash, indexes[token_hash])
             api_path = f"{scope.path}auth/token/accessors/{entry.accessor}"
             found.append(self._change(api_path, "token", partial(self._plan_in_namespace, scope, plan)))
-        if "salt" in paths:
+        if self._retained.value(f"{area}/salt") is not None:  # a salt is deleted only together with its namespace
             found += self._of_core(area, scope, "token", ["salt"])
         return found
 

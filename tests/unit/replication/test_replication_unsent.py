@@ -14,6 +14,7 @@ from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound, Unauthenticated
 from holdfast.server.replication.gaps import find_gaps
@@ -33,11 +34,11 @@ class Failover:
     def __init__(self, london: CoreNode) -> None:
         self.london = london
         self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
-        self.paris = CoreNode(keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=[TransitEngine()])
+        self.paris = CoreNode(keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=[TransitEngine(), PkiEngine()])
 
     @classmethod
     async def start(cls) -> Failover:
-        return cls(await CoreNode(engines=[TransitEngine()]).bootstrap())
+        return cls(await CoreNode(engines=[TransitEngine(), PkiEngine()]).bootstrap())
 
     async def promote(self, *, without: tuple[bytes, ...] = ()) -> None:
         """Every record of paris gets a later revision, as after the re-encryption that follows a promotion."""
@@ -185,6 +186,39 @@ async def test_a_change_that_may_undo_one_at_the_primary_needs_force_and_a_secre
     assert "old/" not in await paris.ask("read", "sys/mounts")
     with pytest.raises(NotFound):
         await paris.ask("read", "sys/policies/acl/reader")
+
+
+async def test_certificates_that_either_cluster_revoked_stay_on_the_crl() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await london.ask("update", "sys/mounts/pki", {"type": "pki"})
+    await london.ask("update", "pki/root/generate/internal", {"common_name": "ca", "key_type": "ec", "ttl": "24h"})
+    await london.ask("update", "pki/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    serials = [(await london.ask("update", "pki/issue/web", {"common_name": name}))["serial_number"] for name in "abcd"]
+    before, at_london, at_paris, at_both = serials
+    await london.ask("update", "pki/revoke", {"serial_number": before})
+    await sites.promote()
+    for node, serial in ((london, at_london), (london, at_both), (paris, at_paris), (paris, at_both)):
+        await node.ask("update", "pki/revoke", {"serial_number": serial})
+
+    await sites.unsent.apply("pki", force=True)
+    assert (await paris.ask("list", "pki/certs/revoked"))["keys"] == sorted(serials)
+    for serial in serials:
+        assert (await paris.ask("read", f"pki/cert/{serial}"))["revocation_time"]
+    assert await sites.listed() == {}
+
+
+async def test_the_token_salt_of_a_deleted_namespace_is_not_a_change_of_its_own() -> None:
+    sites = await Failover.start()
+    london = sites.london
+    await london.ask("update", "sys/namespaces/team")
+    await sites.promote()
+    await london.ask("delete", "sys/namespaces/team")
+    await settled(london.housekeeper())
+
+    listed = await sites.listed()
+    assert listed["sys/namespaces/team"] == "delete conflict"
+    assert "team/sys/token/" not in listed
 
 
 async def test_filtered_mounts_and_namespaces_are_found_and_restored() -> None:
