@@ -13,6 +13,8 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Any
 from weakref import WeakValueDictionary
 
+from holdfast.storage.folder_cache import FolderCache
+
 VALUES_MAX = 28_000
 """The maximum number of cached values: two per secret read, about 80 MiB. The oldest is evicted first."""
 
@@ -72,12 +74,14 @@ class RecordCache:
         self._values: OrderedDict[Hashable, CachedValue] = OrderedDict()
         self._watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
         self._sealed: OrderedDict[bytes, bytes] = OrderedDict()
+        self.folders = FolderCache()
         self.applies = 0
         """Counts state changes. All reads made while it has the same value see the same state."""
 
     def applied(self, _index: int, changed: Sequence[bytes]) -> None:
         """Invalidate the changed records. This is a Consensus listener."""
         self.applies += 1
+        self.folders.applied(changed)
         for key in changed:
             self._sealed.pop(key, None)
             watch = self._watches.pop(key, None)
@@ -133,6 +137,7 @@ class RecordCache:
         for watch in self._watches.values():
             watch.changed = True
         self._watches.clear()
+        self.folders.forget()
         self._values.clear()
         self._sealed.clear()
 

@@ -10,6 +10,7 @@ A path's key is a prefix of the keys below it, so listing is a seek-and-skip sca
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterator
 
 SEGMENT_BYTES_MAX = 1024
 """The longest encrypted segment, in bytes."""
@@ -60,6 +61,14 @@ def segment_at(key: bytes, offset: int) -> bytes:
     if len(key) < offset + 3 or len(key) < end:
         raise ValueError("truncated segment in a physical key")
     return key[offset:end]
+
+
+def ancestors_of(key: bytes) -> Iterator[bytes]:
+    """Yield the physical keys of the folders that contain a key, from the root of its class down."""
+    end, size = 1, len(key)
+    while end + 2 < size:
+        yield key[:end]
+        end += 2 + (key[end] << 8 | key[end + 1])
 
 
 def successor(prefix: bytes) -> bytes | None:

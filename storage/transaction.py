@@ -268,6 +268,16 @@ class Transaction:
                 page.append(name + "/")
         return page
 
+    async def sorted_names(self, path: str) -> Sequence[str] | None:
+        """Return all names that `list` would, in alphabetical order, from the node's cache of folders.
+
+        Return None if this transaction has no cache, and for the root of a class.
+        """
+        parent = self._barrier.physical(path.removesuffix("/"))
+        if self._cache is None or len(parent) == 1:
+            return None
+        return await self._cache.folders.names(self._reader, self._barrier, parent)
+
     async def count(self, path: str) -> int:
         """Count the names directly below a path, without decrypting them, yielding to the event loop between pages.
 
@@ -388,6 +398,9 @@ class _WatchingTransaction(Transaction):
         self.bytes_read = 0
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:  # noqa: ARG002
+        raise AssertionError("a listing is not watched: a cached value must not depend on it")
+
+    async def sorted_names(self, path: str) -> Sequence[str] | None:  # noqa: ARG002
         raise AssertionError("a listing is not watched: a cached value must not depend on it")
 
     async def feature_level(self) -> FeatureLevel:

@@ -48,6 +48,10 @@ class View:
         """List like `Transaction.list`. The empty path lists the view's root."""
         return await self._transaction.list(self._absolute(path) if path else self._prefix, after=after, limit=limit)
 
+    async def sorted_names(self, path: str) -> Sequence[str] | None:
+        """List like `Transaction.sorted_names`. The empty path lists the view's root."""
+        return await self._transaction.sorted_names(self._absolute(path) if path else self._prefix)
+
     async def feature_level(self) -> FeatureLevel:
         """Return the feature level, which determines the formats that may be written."""
         return await self._transaction.feature_level()

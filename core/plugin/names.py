@@ -1,14 +1,15 @@
 """Listing: the complete list when a request has no `limit`, otherwise one page of it.
 
 Storage returns names in the order of their ciphertext, a page at a time. `scan` and `all_names` hide those pages, and
-`select_page` applies a request's `after` and `limit`. All of them yield to the event loop as they go.
+`select_names` and `select_page` apply a request's `after` and `limit`. All of them yield to the event loop as they go.
 """
 
 from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping
+from bisect import bisect_right
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -91,7 +92,21 @@ async def scan(view: StorageView, folder: str, after: str = "") -> AsyncGenerato
 
 async def all_names(view: StorageView, folder: str) -> list[str]:
     """Return every name directly below a folder, in alphabetical order."""
-    return await _sort(scan(view, folder))
+    return list(await sorted_names(view, folder))
+
+
+async def sorted_names(view: StorageView, folder: str) -> Sequence[str]:
+    """Return `all_names` without copying them. A request's view has large folders cached; other views are scanned."""
+    cached = getattr(view, "sorted_names", None)
+    names: Sequence[str] | None = None if cached is None else await cached(folder)
+    return await _sort(scan(view, folder)) if names is None else names
+
+
+async def scan_sorted(view: StorageView, folder: str, after: str = "") -> AsyncGenerator[str, None]:
+    """Yield the names directly below a folder that sort after `after`, in alphabetical order."""
+    names = await sorted_names(view, folder)
+    async for index in paced(range(bisect_right(names, after), len(names))):
+        yield names[index]
 
 
 async def paced(items: Iterable[T]) -> AsyncGenerator[T, None]:
@@ -102,13 +117,29 @@ async def paced(items: Iterable[T]) -> AsyncGenerator[T, None]:
             await asyncio.sleep(0)
 
 
-async def select_page(ctx: HandlerContext, source: Source) -> Page:
+async def select_names(ctx: HandlerContext, view: StorageView, folder: str) -> Page:
+    """Select a page of the names in one folder, like `select_page`. The page costs only what it returns."""
+    after, limit = ctx.data["after"] or "", ctx.data["limit"]
+    if not ctx.sorted_lists:
+        return await read_page(scan(view, folder, after), limit)
+    names = await sorted_names(view, folder)
+    start = bisect_right(names, after)
+    end = len(names) if limit is None else start + limit
+    return Page(list(names[start:end]), more=end < len(names))
+
+
+async def select_page(ctx: HandlerContext, source: Source, *, presorted: bool = False) -> Page:
     """Apply the request's `after` and `limit`: in alphabetical order if `ctx.sorted_lists`, otherwise in storage order.
 
-    An alphabetical page costs a scan of the whole source."""
+    presorted: the source is in alphabetical order if `ctx.sorted_lists`. Otherwise an alphabetical page costs a scan of
+    the whole source."""
     after, limit = ctx.data["after"] or "", ctx.data["limit"]
     if not ctx.sorted_lists:
         return await read_page(source(after), limit)
+    if presorted:
+        page = await read_page(source(after), limit)
+        keys = page.keys[:limit]  # "a" and "a/" are separate positions in this order
+        return Page(keys, more=page.more or len(keys) < len(page.keys))
     keys = await _sort(key async for key in source("") if key > after)
     return Page(keys) if limit is None else Page(keys[:limit], more=len(keys) > limit)
 
@@ -130,7 +161,7 @@ async def names_in(ctx: HandlerContext, view: StorageView, folder: str) -> tuple
     if ctx.data["limit"] is None and not ctx.data["after"]:
         page = Page(await all_names(view, folder))
     else:
-        page = await select_page(ctx, lambda after: scan(view, folder, after))
+        page = await select_names(ctx, view, folder)
     if not page.keys:
         raise NotFound("no entries found")
     return page.keys, page.warnings

@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.names import paced, select_page
+from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.listing import Lister, NameFilter
@@ -34,11 +35,21 @@ class DetailedLister(Lister):
         A secret is listed if the caller may read its data or, unless the list is `filtered`, its metadata. `next` is
         the next page's `after`, or "" on the last page.
         """
-        if ctx.sorted_lists or ctx.data["limit"] is None:
-            page = await select_page(ctx, partial(self._listed, ctx, view))
+        if ctx.data["names"]:
+            name_filter, cursor = self.name_filter(ctx), ""
+            names = [name for name in ctx.data["names"] if await _is_listed(ctx, view, name_filter, name)]
+        elif ctx.sorted_lists or ctx.data["limit"] is None:
+            page = await select_page(ctx, partial(self._listed, ctx, view), presorted=True)
             names, cursor = page.keys, page.keys[-1] if page.more else ""
         else:
             names, cursor = await self._bounded_page(ctx, view)
+        if ctx.data["sort_key"]:
+            keys = {
+                name: await _sort_key(view, secret, ctx.data["sort_key"])
+                async for name in paced(names)
+                if (secret := await _load(ctx, view, name)) is not None
+            }
+            return Response(data={"keys": list(keys), "sort_keys": list(keys.values()), "next": cursor})
         secrets: list[dict[str, Any]] = []
         async for name in paced(names):
             if (secret := await _load(ctx, view, name)) is not None:
@@ -51,7 +62,7 @@ class DetailedLister(Lister):
 
     async def _bounded_page(self, ctx: HandlerContext, view: StorageView) -> tuple[list[str], str]:
         """Return a page in storage order and its cursor. As in AWS and Azure, the page may be short or empty."""
-        limit = min(ctx.data["limit"], PAGE_SIZE_MAX)
+        limit = min(ctx.data["limit"], SCANNED_MAX if ctx.data["sort_key"] else PAGE_SIZE_MAX)
         name_filter, previous, examined = self.name_filter(ctx), "", 0
         names: list[str] = []
         async with aclosing(self.names(ctx, view, ctx.data["after"] or "")) as candidates:
@@ -62,7 +73,8 @@ class DetailedLister(Lister):
                     return names, cursor
                 if await _is_listed(ctx, view, name_filter, name):
                     names.append(name)
-                previous, examined = name, examined + 1
+                # With prefixes, where a page ends must not reveal whether a hidden name has one of them.
+                previous, examined = name, len(names) if ctx.data["prefixes"] else examined + 1
         return names, ""
 
     async def _listed(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
@@ -89,6 +101,13 @@ async def _is_listed(ctx: HandlerContext, view: StorageView, name_filter: NameFi
     is_described = not ctx.data["filtered"] and await ctx.allows(Operation.READ, f"metadata/{_path(ctx, name)}")
     secret = await _load(ctx, view, name) if is_described or await name_filter.may_use(name) else None
     return secret is not None and not secret.gone(ctx.now) and ctx.data["deleted"] in (None, secret.deleted is not None)
+
+
+async def _sort_key(view: StorageView, secret: Secret, field: str) -> str:
+    """Return one field of a secret's entry in `secrets`, without the cost of the others."""
+    if field == "accessed":
+        return await last_access_date(view, secret)
+    return rfc3339(secret.created if field == "created_time" else max(secret.updated, secret.changed or secret.updated))
 
 
 def _path(ctx: HandlerContext, name: str) -> str:

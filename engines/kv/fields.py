@@ -201,6 +201,12 @@ DETAILED_PAGE: Mapping[str, Field] = {
     **PAGE,
     "details": Boolean("Return the metadata of each secret in `secrets`.", default=False),
     "deleted": Boolean("With `details`: if true, list only recoverable deleted secrets; if false, only the others."),
+    "prefixes": Texts("With `recursive`: list only the paths that begin with one of these prefixes.", count_max=100),
+    "names": Texts("With `details`: list only these secrets, in this order and in one page.", count_max=100),
+    "sort_key": Text(
+        "With `details`: return only this field of each secret, in `sort_keys`, instead of `secrets`.",
+        choices=("created_time", "changed_time", "accessed"),
+    ),
 }
 
 SUBKEYS: Mapping[str, Field] = {

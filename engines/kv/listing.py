@@ -8,7 +8,7 @@ from functools import partial
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.effects import Check, Effect
-from holdfast.core.plugin.names import scan, select_page
+from holdfast.core.plugin.names import scan, scan_sorted, select_names, select_page
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import NotFound
 
@@ -81,6 +81,10 @@ def _parent(name: str) -> str:
     return name[: name.removesuffix("/").rfind("/") + 1]
 
 
+def _storage_folder(ctx: HandlerContext) -> str:
+    return f"meta/{ctx.fields['path']}".removesuffix("/")
+
+
 class Lister:
     """A handler that lists the names directly below a path or, with `recursive`, the secret paths at any depth that
     `NameFilter` reveals.
@@ -96,17 +100,21 @@ class Lister:
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return one page of names. Raise NotFound if an unfiltered list is empty."""
         filtered = ctx.data["filtered"]
-        page = await select_page(
-            ctx, partial(self._visible if filtered or ctx.data["recursive"] else self.names, ctx, view)
-        )
+        if filtered or ctx.data["recursive"]:
+            page = await select_page(ctx, partial(self._visible, ctx, view), presorted=True)
+        else:
+            page = await select_names(ctx, view, _storage_folder(ctx))
         if not (page.keys or ctx.data["after"] or filtered):
             raise NotFound("nothing is stored below this path")
         return Response(data={"keys": page.keys} | ({"more": page.more} if filtered or ctx.data["more"] else {}))
 
     def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
-        """Yield the names that follow `after` in storage order, without checking permissions."""
-        folder = f"meta/{ctx.fields['path']}".removesuffix("/")
-        return (scan_tree if ctx.data["recursive"] else scan)(view, folder, after)
+        """Yield the names that follow `after` in the order of the request's protocol, without checking permissions."""
+        folder = _storage_folder(ctx)
+        if ctx.data["recursive"]:
+            prefixes = ctx.data.get("prefixes") or ("",)
+            return scan_tree(view, folder, after, alphabetical=ctx.sorted_lists, prefixes=prefixes)
+        return (scan_sorted if ctx.sorted_lists else scan)(view, folder, after)
 
     def name_filter(self, ctx: HandlerContext) -> NameFilter:
         """Return the filter for one request."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
@@ -11,7 +11,7 @@ from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error, code_of, message_of
 from holdfast.gateways.aws.forms import Form, NextToken, PageSize, SecretId
-from holdfast.gateways.aws.names import name_of
+from holdfast.gateways.aws.names import name_of, path_prefixes_of
 from holdfast.gateways.aws.responses import without_none
 from holdfast.gateways.aws.secrets import entry, page_after, stages_by_version, value_of
 from holdfast.gateways.common.validation import encode_page_token
@@ -24,6 +24,7 @@ BATCH_MAX = 20
 
 _FETCH_SIZE = 100
 _PAGES_MAX = 10
+_SORT_KEYS = {"last-changed-date": "changed_time", "last-accessed-date": "accessed"}
 
 
 class Filter(Form, frozen=True, kw_only=True):
@@ -59,9 +60,9 @@ async def list_secrets(account: Account) -> dict[str, Any]:
     params = account.members(_List)
     after, limit = page_after(params.next_token), params.max_results
     deleted = None if params.include_planned_deletion else False
-    known = None if after.startswith(_AS_STORED) else await _fetch_all(account, params.filters, deleted=deleted)
+    known = None if after.startswith(_AS_STORED) else await _fetch_order(account, params, deleted=deleted)
     if known is not None:
-        page, more = _sorted_page(known, params.sort_by, after, limit, newest_first=params.sort_order == "desc")
+        page, more = await _sorted_page(account, params, known, after, deleted=deleted)
     elif after and not after.startswith(_AS_STORED):
         raise aws_error(
             "InvalidNextTokenException",
@@ -107,15 +108,32 @@ _AS_STORED = "+/"
 """The prefix of a page token that continues in storage order."""
 
 
-async def _fetch_all(account: Account, filters: Filters, *, deleted: bool | None) -> list[dict[str, Any]] | None:
-    """Return all matching secrets; None if there are too many to sort."""
-    secrets: list[dict[str, Any]] = []
-    after = ""
-    for _ in range(SORTED_MAX // _FETCH_SIZE):
-        page, after = await _fetch_page(account, after, _FETCH_SIZE, deleted=deleted)
-        secrets += page
+class _Position(NamedTuple):
+    """A secret's position in a sorted list."""
+
+    sort_key: str
+    name: str
+    path: str
+
+
+async def _fetch_order(account: Account, params: _List, *, deleted: bool | None) -> list[_Position] | None:
+    """Return the secrets whose names match, in the requested order; None if there are too many to sort."""
+    positions: list[_Position] = []
+    after, field = "", _SORT_KEYS.get(params.sort_by, "created_time")
+    for _ in range(_PAGES_MAX):
+        limit = SORTED_MAX - len(positions)
+        response = await _send_list(
+            account, params.filters, deleted=deleted, sort_key=field, after=after or None, limit=limit
+        )
+        for path, sort_key in zip(response["keys"], response["sort_keys"], strict=True):
+            positions.append(_Position("-" if params.sort_by == "name" else sort_key or "-", name_of(path), path))
+        after = response["next"]
         if not after:
-            return [secret for secret in secrets if _matches_all(secret, account, filters)]
+            by_name = [filter_ for filter_ in params.filters if filter_.key == "name"]
+            matches = (item for item in positions if all(_matches(filter_, [item.name]) for filter_ in by_name))
+            return sorted(matches, reverse=params.sort_order == "desc")
+        if len(positions) >= SORTED_MAX:
+            break
     return None
 
 
@@ -125,37 +143,50 @@ async def _page(
     """Return a page in storage order and the next page's cursor. As in AWS, a page may be empty."""
     matches: list[dict[str, Any]] = []
     for _ in range(_PAGES_MAX):
-        page, after = await _fetch_page(account, after, limit, deleted=deleted)
+        response = await _send_list(account, filters, deleted=deleted, after=after or None, limit=limit)
+        page, after = response["secrets"], response["next"]
         matches = [secret for secret in page if _matches_all(secret, account, filters)]
         if matches or not after:
             break
     return matches, after
 
 
-async def _fetch_page(
-    account: Account, after: str, limit: int, *, deleted: bool | None
+async def _send_list(account: Account, filters: Filters, **parameters: Any) -> dict[str, Any]:
+    """List secrets. The engine skips those that a name filter excludes, without reading their records."""
+    options = {"details": True, "recursive": True, "filtered": True, "prefixes": _path_prefixes(filters)}
+    return await account.send(Operation.LIST, "metadata", options | parameters)
+
+
+def _path_prefixes(filters: Filters) -> list[str] | None:
+    """Return prefixes that cover the paths of all matches; None if the filters do not restrict the paths."""
+    for filter_ in filters:
+        values = [value for value in filter_.values if not value.startswith("!")]
+        if filter_.key == "name" and values and all(values):
+            return [prefix for value in values for prefix in path_prefixes_of(value)]
+    return None
+
+
+async def _sorted_page(
+    account: Account, params: _List, order: list[_Position], after: str, *, deleted: bool | None
 ) -> tuple[list[dict[str, Any]], str]:
-    options = {"details": True, "recursive": True, "filtered": True}
-    response = await account.send(
-        Operation.LIST, "metadata", {**options, "deleted": deleted, "after": after or None, "limit": limit}
-    )
-    return response["secrets"], response["next"]
-
-
-def _sorted_page(
-    secrets: list[dict[str, Any]], by: str, after: str, limit: int, *, newest_first: bool
-) -> tuple[list[dict[str, Any]], str]:
-    def place(one: dict[str, Any]) -> tuple[str, str]:
-        moments = {"name": "-", "last-changed-date": one["changed_time"], "last-accessed-date": one["accessed"] or "-"}
-        return str(moments.get(by, one["created_time"])), name_of(one["name"])
-
-    secrets = sorted(secrets, key=place, reverse=newest_first)
+    """Return the page that follows `after` and the next page's cursor. Details are read only until the page is full."""
     if after:
-        moment, _, path = after.partition("/")
-        last = moment, name_of(path)
-        secrets = [one for one in secrets if (place(one) < last if newest_first else place(one) > last)]
-    page = secrets[:limit]
-    return page, f"{place(page[-1])[0]}/{page[-1]['name']}" if len(secrets) > limit else ""
+        sort_key, _, path = after.partition("/")
+        last = sort_key, name_of(path)
+        order = [item for item in order if (item[:2] < last if params.sort_order == "desc" else item[:2] > last)]
+    # With a filter on details, one further match must show that another page follows.
+    needs_details = any(filter_.key != "name" for filter_ in params.filters)
+    limit, step = params.max_results, _FETCH_SIZE if needs_details else params.max_results
+    matches: list[dict[str, Any]] = []
+    end = 0
+    while end < len(order) and len(matches) < limit + needs_details:
+        paths, end = [item.path for item in order[end : end + step]], end + step
+        response = await _send_list(account, (), deleted=deleted, names=paths)
+        matches += [secret for secret in response["secrets"] if _matches_all(secret, account, params.filters)]
+    page = matches[:limit]
+    if len(matches) <= limit and end >= len(order):
+        return page, ""
+    return page, next(f"{item.sort_key}/{item.path}" for item in order if item.path == page[-1]["name"])
 
 
 def _matches_all(secret: dict[str, Any], account: Account, filters: Filters) -> bool:

@@ -81,6 +81,13 @@ def path_of(name: str) -> str:
     return "/".join(f"%{part}" if part in _ODD else part for part in name.split("/"))
 
 
+def path_prefixes_of(prefix: str) -> list[str]:
+    """Return prefixes that cover the paths of all names that begin with `prefix`."""
+    folder, separator, last = prefix.rpartition("/")
+    base = f"{path_of(folder)}/" if separator else ""
+    return [base + last, *(f"{base}%{part}" for part in sorted(_ODD) if part.startswith(last))]
+
+
 def name_of(path: str) -> str:
     """Convert a path to a secret name."""
     parts = path.split("/")
