@@ -27,7 +27,7 @@ from typing import TypeVar
 from uuid import UUID
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.proto.errors import AlreadyExists, Corruption
@@ -44,6 +44,10 @@ class Directory:
     def __init__(self, view: StorageView) -> None:
         self._view = view
         self._groups: dict[str, Group | None] = {}
+
+    async def feature_level(self) -> FeatureLevel:
+        """Return the cluster's feature level."""
+        return await self._view.feature_level()
 
     # --- entities
 

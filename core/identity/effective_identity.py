@@ -45,7 +45,7 @@ async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> 
 async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:
     """Return an entity's policies and attributes. Raises PermissionDenied if the entity is disabled or deleted.
 
-    view: the identity store of the token's namespace. Reads at most the entity, 64 groups and 32 ancestors of each.
+    view: the identity store of the token's namespace. Reads only the entity, its groups and their ancestors.
     """
     directory = Directory(view)
     entity = await directory.moved(entity_id)

@@ -12,6 +12,7 @@ from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import Alias, Entity, GroupType
 from holdfast.core.plugin import Login, StorageView
+from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import PermissionDenied
 
 log = structlog.stdlib.get_logger(__name__)
@@ -107,7 +108,7 @@ def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict
 async def _with_external_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
     login_groups = [
         group.id
-        for group in [await directory.group_of_alias(accessor, name) for name in names[:GROUP_ALIASES_MAX]]
+        for group in [await directory.group_of_alias(accessor, name) async for name in paced(names[:GROUP_ALIASES_MAX])]
         if group is not None
     ]
     present = [group for group in [await directory.group(id_) for id_ in entity.groups] if group is not None]
@@ -116,9 +117,10 @@ async def _with_external_groups(directory: Directory, entity: Entity, accessor: 
         for group in present
         if group.type is GroupType.EXTERNAL and group.alias is not None and group.alias.mount_accessor == accessor
     ]
+    current, wanted = set(entity.groups), set(login_groups)
     return await with_groups(
         directory,
         entity,
-        join=[id_ for id_ in login_groups if id_ not in entity.groups],
-        leave=[id_ for id_ in of_mount if id_ not in login_groups],
+        join=[id_ for id_ in login_groups if id_ not in current],
+        leave=[id_ for id_ in of_mount if id_ not in wanted],
     )

@@ -5,6 +5,7 @@ An entity lists its groups; a group lists its member groups and its parents.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
 
 import msgspec
@@ -13,16 +14,19 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import (
     ANCESTORS_MAX,
     GROUPS_OF_ENTITY_MAX,
+    GROUPS_OF_ENTITY_MAX_AT_LEVEL_1,
     MEMBER_GROUPS_MAX,
     Entity,
     Group,
 )
+from holdfast.core.plugin import FeatureLevel
+from holdfast.core.plugin.names import BATCH, paced
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 
 async def groups_of(directory: Directory, ids: Iterable[str]) -> tuple[list[Group], list[Group]]:
     """Return the existing groups among `ids`, and their ancestors, each only once."""
-    direct = [group for group in [await directory.group(id_) for id_ in ids] if group is not None]
+    direct = [group for group in [await directory.group(id_) async for id_ in paced(ids)] if group is not None]
     seen = {group.id for group in direct}
     inherited: list[Group] = []
     pending = list(direct)
@@ -32,6 +36,8 @@ async def groups_of(directory: Directory, ids: Iterable[str]) -> tuple[list[Grou
                 seen.add(parent)
                 inherited.append(group)
                 pending.append(group)
+                if len(inherited) % BATCH == 0:
+                    await asyncio.sleep(0)
     return direct, inherited
 
 
@@ -44,12 +50,15 @@ async def with_groups(directory: Directory, entity: Entity, *, join: Iterable[st
     if not joined and not left & set(entity.groups):
         return entity
     requested = [id_ for id_ in dict.fromkeys((*entity.groups, *joined)) if id_ not in left]
-    groups = tuple([id_ for id_ in requested if await directory.group(id_) is not None])
+    groups = tuple([id_ async for id_ in paced(requested) if await directory.group(id_) is not None])
     if len(groups) > GROUPS_OF_ENTITY_MAX:
         raise FailedPrecondition(
             f"an entity can be a direct member of at most {GROUPS_OF_ENTITY_MAX} groups, and this one would be"
             f" in {len(groups)}: use nested groups instead"
         )
+    if len(groups) > GROUPS_OF_ENTITY_MAX_AT_LEVEL_1:
+        feature = f"an entity in over {GROUPS_OF_ENTITY_MAX_AT_LEVEL_1} groups"
+        (await directory.feature_level()).require(FeatureLevel.V0_3, feature)
     return msgspec.structs.replace(entity, groups=groups)
 
 

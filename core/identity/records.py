@@ -13,11 +13,14 @@ from holdfast.storage.decoding import FORMAT, decode_record
 ALIASES_MAX = 64
 """The maximum number of aliases of an entity, which has at most one per mount."""
 
-GROUPS_OF_ENTITY_MAX = 64
+GROUPS_OF_ENTITY_MAX = 1000
 """The maximum number of groups of which an entity is a direct member."""
 
+GROUPS_OF_ENTITY_MAX_AT_LEVEL_1 = 64
+"""0.2.0 rejects every change to the groups of an entity that has more, so a login could not leave one."""
+
 ANCESTORS_MAX = 32
-"""The maximum number of ancestors of a group. A request therefore reads at most 64 * 33 groups."""
+"""The maximum number of ancestors of a group."""
 
 MEMBER_GROUPS_MAX = 256
 """The maximum number of a group's member groups, and of all its descendants."""

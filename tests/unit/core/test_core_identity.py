@@ -259,7 +259,10 @@ async def test_groups_form_no_cycle_and_are_bounded() -> None:
     assert (await identity("read", f"group/id/{ids[32]}"))["parent_group_ids"] is None
 
 
-async def test_an_entity_may_be_in_a_bounded_number_of_groups_and_those_that_are_gone_do_not_count() -> None:
+async def test_an_entity_may_be_in_a_bounded_number_of_groups_and_those_that_are_gone_do_not_count(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holdfast.core.identity.membership.GROUPS_OF_ENTITY_MAX", 64)
     identity = await Identity.made()
     _, entity = await identity.login("ann")
     ids = [(await identity("update", "group", {"member_entity_ids": entity}))["id"] for _ in range(64)]
