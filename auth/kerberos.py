@@ -118,6 +118,7 @@ class KerberosMethod:
     kind = "auth"
 
     period_s = 60.0
+    work_folders = ("used",)
 
     type = "kerberos"
 

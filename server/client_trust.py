@@ -18,6 +18,7 @@ from holdfast.core.background.garbage_collection import scopes_after
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.names import paced
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
@@ -68,6 +69,8 @@ class ClientTrust:
         self._trusted: list[str] = []
         self._tables: frozenset[bytes] = frozenset()
         self._mounts: tuple[bytes, ...] = ()
+        self._applied_meanwhile: set[bytes] | None = None
+        """The keys that changed during a step, which does not know yet which keys it depends on."""
         self._changed = asyncio.Event()
         self._changed.set()
         consensus.subscribe(self._applied)
@@ -85,6 +88,7 @@ class ClientTrust:
         """Configure the port with the CAs that the auth methods currently list. Raises Sealed."""
         txn = Transaction(self._consensus, self._barrier())
         self._changed.clear()
+        self._applied_meanwhile = set()
         try:
             authorities = await self._named(txn)
             if authorities != self._trusted:
@@ -95,13 +99,16 @@ class ClientTrust:
         except BaseException:
             self._changed.set()
             raise
+        finally:
+            applied, self._applied_meanwhile = self._applied_meanwhile, None
+        self._applied(0, list(applied))
         return CALM_S if self._clock() - self._changes_s[0] < OFTEN_S else REST_S
 
     async def _named(self, txn: Transaction) -> list[str]:
         """Return the distinct CAs in a stable order, and record which storage keys they depend on."""
         authorities: dict[str, None] = {}
         mounts: list[bytes] = []
-        for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1):
+        async for scope in paced(await scopes_after(txn, None, NAMESPACES_MAX + 1)):
             record = await txn.get(scope.shared(MOUNTS_NAME))
             for mount in MountTable.decode(record).mounts.values() if record is not None else ():
                 if mount.kind is Kind.AUTH and mount.type in self._methods:
@@ -115,6 +122,8 @@ class ClientTrust:
         return _as_many_as_fit(usable)
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
+        if self._applied_meanwhile is not None:
+            self._applied_meanwhile.update(changed)
         if self._changed.is_set():
             return
         if not self._tables.isdisjoint(changed) or any(key.startswith(self._mounts) for key in changed):

@@ -650,6 +650,7 @@ class Node:
     def _seal_changed(self, status: SealStatus) -> None:
         if status.sealed:
             self._core.forget()
+            self._upkeep.forget()
             self._watches.disturbed()
             if self._hsm is not None:
                 self._hsm.close()

@@ -11,6 +11,7 @@ from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
+from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin.catalog import Plugin
@@ -38,6 +39,7 @@ class Upkeep:
     ) -> None:
         self._replication = replication
         engines, methods = plugins.served(loaded, "secret"), plugins.served(loaded, "auth")
+        index = self._index = MountIndex(consensus, barrier)
         self._periodic = PeriodicWork(
             consensus,
             engines=engines,
@@ -47,6 +49,7 @@ class Upkeep:
             secondary=replication.is_secondary,
             check_side_effects=replication.fence.check_side_effects,
             event=event,
+            index=index,
         )
         self._housekeeper = Housekeeper(
             consensus,
@@ -54,14 +57,16 @@ class Upkeep:
             runtime=runtime,
             secondary=replication.is_secondary,
             removed_mounts=RemovedMounts(replication),
+            index=index,
         )
         self._deferred = DeferredWrites(
             consensus,
             barrier=barrier,
             can_write=lambda: not replication.is_secondary() or replication.shared_writes.reachable,
+            index=index,
         )
-        self._namespaces = replication.own_namespaces(consensus, barrier)
-        self._filters = replication.path_filters(consensus, barrier)
+        self._namespaces = replication.own_namespaces(consensus, barrier, index)
+        self._filters = replication.path_filters(consensus, barrier, index)
         self.leases = ExpirationManager(
             consensus,
             barrier=barrier,
@@ -71,6 +76,10 @@ class Upkeep:
             rate_per_s=revocations_per_s,
             check_side_effects=replication.fence.check_side_effects,
         )
+
+    def forget(self) -> None:
+        """Drop the decrypted mount and namespace tables. Call this when the node is sealed."""
+        self._index.forget()
 
     def loops(self, loop: Callable[..., LeaderLoop]) -> Sequence[LeaderLoop]:
         """Return the jobs. loop: creates a LeaderLoop from a name, a step and an optional `rest` function."""

@@ -12,11 +12,12 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.background.mount_index import MountIndex, Tables
+from holdfast.core.background.work_set import WorkSet
 from holdfast.core.identity import provisional
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
-from holdfast.core.namespaces.table import NAMESPACES_MAX
-from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.names import all_names, paced
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES
@@ -67,12 +68,24 @@ async def apply(txn: Transaction, mount: str, name: str) -> None:
 class DeferredWrites:
     """Sends deferred records and provisional entities to the primary. It also runs after a promotion.
 
-    barrier: returns the open barrier; raises Sealed. can_write: whether shared records can be committed now."""
+    barrier: returns the open barrier; raises Sealed. can_write: whether shared records can be committed now.
+    index: the index that the node's jobs share."""
 
-    def __init__(self, consensus: Consensus, *, barrier: Callable[[], Barrier], can_write: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        consensus: Consensus,
+        *,
+        barrier: Callable[[], Barrier],
+        can_write: Callable[[], bool],
+        index: MountIndex | None = None,
+    ) -> None:
         self._consensus = consensus
         self._barrier = barrier
         self._can_write = can_write
+        self._tables: Tables | None = None
+        self._work = WorkSet[Scope](consensus)
+        self._index = index or MountIndex(consensus, barrier)
+        self._index.on_forget(self._forget)
 
     async def turn(self) -> float:
         """Send one page for each mount and namespace. A step of a LeaderLoop."""
@@ -85,12 +98,21 @@ class DeferredWrites:
                 if txn.written_bytes < MAX_BATCH_BYTES // 2:
                     await apply(txn, mount.removesuffix("/"), name)
             sent |= await self._commit(txn)
-        for scope in await scopes_after(listing, None, NAMESPACES_MAX + 1):
+        if (tables := await self._index.tables()) is not self._tables:
+            self._tables = tables
+            self._work.replace(tables.scopes)
+        async for scope in paced(self._work.active):
             txn = self._transaction()
+            if await self._work.is_idle(txn, scope, [f"{provisional.provisional_prefix(scope)}/entity"]):
+                continue
             await provisional.publish(txn, scope, limit=PAGE)
             if txn.writes and await txn.get(scope.shared(MOUNTS_NAME)) is not None:  # the namespace is replicated here
                 sent |= await self._commit(txn)
         return BUSY_S if sent else IDLE_S
+
+    def _forget(self) -> None:
+        self._tables = None
+        self._work.replace(())
 
     async def _commit(self, txn: Transaction) -> bool:
         if not txn.writes:

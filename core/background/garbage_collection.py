@@ -11,29 +11,28 @@ from typing import Protocol
 
 import structlog
 
+from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.revocation_jobs import end_mount
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, Scope
 from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
-from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH, Namespaces, stored_namespaces
-from holdfast.core.plugin.names import all_names
+from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.plugin.names import all_names, paced
 from holdfast.storage.transaction import Transaction
 
 PIECE = 200
 """The number of records deleted per step."""
 
 SCOPES_PIECE = 100
-"""The number of namespaces whose mount tables are examined per step."""
+"""The number of namespaces with disabled mounts that are examined per step."""
 
 log = structlog.stdlib.get_logger(__name__)
 
 
 async def scopes_after(txn: Transaction, path: str | None, count: int) -> list[Scope]:
     """Return up to `count` namespaces after `path`, in path order. The root namespace comes first."""
-    table = await stored_namespaces(txn)
-    paths = sorted(candidate for candidate in ("", *table.by_path) if path is None or candidate > path)[:count]
-    return [scope for scope in map(table.scope, paths) if scope is not None]
+    return [scope for scope in (await stored_namespaces(txn)).scopes() if path is None or scope.path > path][:count]
 
 
 class RemovedMounts(Protocol):
@@ -49,9 +48,13 @@ class RemovedMounts(Protocol):
 
 
 class GarbageCollector:
-    """Cycles through the mount and namespace tables. It needs none of its state, so it can restart at any time."""
+    """Cycles through the tables that list removed data. It needs none of its state, so it can restart at any time."""
 
-    def __init__(self, removed_mounts: RemovedMounts | None = None) -> None:
+    def __init__(self, index: MountIndex, removed_mounts: RemovedMounts | None = None) -> None:
+        self._index = index
+        self._clean: Tables | None = None
+        """On a secondary: the tables at the last scan that found no local data of a removed mount or namespace."""
+        index.on_forget(self._forget)
         self._removed_mounts = removed_mounts
         self._removed_at: dict[str, int] = {}
         self._removed_at_primary: set[str] = set()
@@ -62,9 +65,10 @@ class GarbageCollector:
 
     async def step(self, txn: Transaction) -> bool:
         """Delete one page of the data of disabled mounts and deleted namespaces. Return whether more may be ready."""
-        if await self._collect_namespaces(txn):
+        tables = await self._index.tables()
+        if tables.namespaces.dropping and await self._collect_namespaces(txn):
             return True
-        scopes = await scopes_after(txn, self._after, SCOPES_PIECE)
+        scopes = [scope for scope in tables.dropping if self._after is None or scope.path > self._after][:SCOPES_PIECE]
         for scope in scopes:
             if await self._collect_mounts(txn, scope):
                 return True
@@ -78,35 +82,49 @@ class GarbageCollector:
         removed.
         """
         await self._revoke_leases_of_removed(txn)
-        known = {namespace.uuid for namespace in (await stored_namespaces(txn)).by_path.values()}
+        tables = await self._index.tables()
+        if tables is self._clean:
+            return False
+        clean, known = True, {scope.uuid for scope in tables.scopes}
         for uuid in await _names(txn, LOCAL_NAMESPACES):
-            below = f"{LOCAL_NAMESPACES}/{uuid}"
-            if uuid in known or await self._has_leases(txn, await _names(txn, f"{below}/{LOCAL_MOUNTS}")):
+            if uuid in known:
                 continue
-            await remove_below(txn, below, PIECE)
-            return True
-        for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1):
-            below = scope.local(LOCAL_MOUNTS)
-            for uuid in await _names(txn, below):
-                record = await txn.get(scope.shared(MOUNTS_NAME))
-                mounts = () if record is None else MountTable.decode(record).mounts.values()
-                if any(uuid == mount.uuid for mount in mounts) or await self._has_leases(txn, [uuid]):
-                    continue
-                await remove_below(txn, f"{below}/{uuid}", PIECE)
+            below, clean = f"{LOCAL_NAMESPACES}/{uuid}", False
+            if any(namespace.uuid == uuid for namespace in (await stored_namespaces(txn)).by_path.values()):
+                return False  # created during this scan
+            if not await self._has_leases(txn, await _names(txn, f"{below}/{LOCAL_MOUNTS}")):
+                await remove_below(txn, below, PIECE)
                 return True
+        async for scope in paced(tables.scopes):
+            below, table = scope.local(LOCAL_MOUNTS), tables.mounts.get(scope)
+            known = set() if table is None else {mount.uuid for mount in table.mounts.values()}
+            for uuid in await _names(txn, below):
+                if uuid in known:
+                    continue
+                clean, record = False, await txn.get(scope.shared(MOUNTS_NAME))
+                if record is not None and any(
+                    mount.uuid == uuid for mount in MountTable.decode(record).mounts.values()
+                ):
+                    return False  # enabled during this scan
+                if not await self._has_leases(txn, [uuid]):
+                    await remove_below(txn, f"{below}/{uuid}", PIECE)
+                    return True
+        self._clean = tables if clean else None
         return False
+
+    def _forget(self) -> None:
+        self._clean = None
 
     async def _revoke_leases_of_removed(self, txn: Transaction) -> None:
         """On a secondary: revoke this cluster's leases of the mounts that the primary is removing, and report which of
         them still have leases."""
         report = None if self._removed_mounts is None else self._removed_mounts.begin_scan()
         removed: set[str] = set()
-        for prefix in (await stored_namespaces(txn)).dropping:
+        tables = await self._index.tables()  # after `begin_scan`, so that they are at least as new as the report says
+        for prefix in tables.namespaces.dropping:
             removed.update(await _mounts_below(txn, prefix))
-        for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1):
-            record = await txn.get(scope.shared(MOUNTS_NAME))
-            if record is not None:
-                removed.update(prefix.rpartition("/")[2] for prefix in MountTable.decode(record).dropping)
+        for scope in tables.dropping:
+            removed.update(prefix.rpartition("/")[2] for prefix in tables.mounts[scope].dropping)
         leased = [uuid for uuid in sorted(removed) if await self._has_leases(txn, [uuid])]
         self.dropped += len(removed - self._removed_at_primary)
         self._removed_at_primary = removed

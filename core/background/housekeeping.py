@@ -5,13 +5,15 @@ Each step is one bounded transaction, so the next leader can continue the work.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable
 from typing import NamedTuple
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
-from holdfast.core.background.garbage_collection import PIECE, GarbageCollector, RemovedMounts, scopes_after
+from holdfast.core.background.garbage_collection import PIECE, GarbageCollector, RemovedMounts
+from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.identity.mfa import logins as mfa_logins
 from holdfast.core.identity.mfa.logins import PENDING_PREFIX
 from holdfast.core.identity.oidc.upkeep import tidy
@@ -46,6 +48,7 @@ class Housekeeper:
 
     barrier: returns the open barrier; raises Sealed.
     secondary: returns whether this cluster is a replication secondary, which maintains only its local records.
+    index: the index that the node's jobs share.
     """
 
     def __init__(
@@ -56,12 +59,14 @@ class Housekeeper:
         runtime: Runtime,
         secondary: Callable[[], bool] = lambda: False,
         removed_mounts: RemovedMounts | None = None,
+        index: MountIndex | None = None,
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
         self._secondary = secondary
         self._runtime = runtime
-        self._collector = GarbageCollector(removed_mounts)
+        self._index = index or MountIndex(consensus, barrier)
+        self._collector = GarbageCollector(self._index, removed_mounts)
         self._term = -1
         self._cursor = _BEGINNING
         self._swept_for = 0
@@ -75,6 +80,7 @@ class Housekeeper:
         """Do one step of due work on the leader. Return whether more may be ready. After an error, no work is lost."""
         term = self._consensus.leader_term()
         if not term:
+            self._index.forget()
             return False
         if term != self._term:  # the previous leader may have deleted a mount without sweeping
             self._term, self._cursor, self._sweep_due_s = term, _BEGINNING, self._runtime.monotonic()
@@ -92,11 +98,12 @@ class Housekeeper:
     async def _sweep(self) -> bool:
         """Delete a page of one namespace's expired tokens, user lockouts, pending MFA logins and OIDC data."""
         scan, txn = self._transaction(), self._transaction()
-        scopes = await scopes_after(txn, self._cursor.scope, 1)
-        if not scopes:
+        scopes, done = (await self._index.tables()).scopes, self._cursor.scope
+        position = 0 if done is None else bisect_right(scopes, done, key=lambda scope: scope.path)
+        if position == len(scopes):
             self._cursor, self._sweep_due_s = _BEGINNING, self._runtime.monotonic() + SWEEP_S
             return False
-        [scope], now = scopes, self._runtime.now()
+        scope, now = scopes[position], self._runtime.now()
         record = await txn.get(scope.shared(MOUNTS_NAME))
         mounted = frozenset() if record is None else MountTable.decode(record).auth_uuids
         prefix = tokens.tokens_prefix(scope)

@@ -1,7 +1,8 @@
 """Runs the periodic tasks of engines on the leader, one mount at a time, each step in a transaction with a timeout.
 
 The mount table is a precondition, so nothing is committed for a disabled mount. A failure is logged with only the
-engine type and the error class, and is retried with exponential backoff.
+engine type and the error class, and is retried with exponential backoff. A mount whose `work_folders` are empty is not
+polled until something is written there.
 """
 
 from __future__ import annotations
@@ -11,18 +12,19 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import structlog
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.background.mount_index import MountIndex, Tables
+from holdfast.core.background.work_set import WorkSet
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
-from holdfast.core.namespaces.table import NAMESPACES_MAX
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.names import BATCH
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext
 from holdfast.core.policy.passwords import generate_password
 from holdfast.proto.errors import Fatal
@@ -41,6 +43,14 @@ _TIMEOUT_S = 10.0
 log = structlog.stdlib.get_logger(__name__)
 
 
+class _Task(NamedTuple):
+    """A mount whose engine has a periodic task."""
+
+    scope: Scope
+    path: str
+    mount: Mount
+
+
 @dataclass
 class _Schedule:
     due_s: float
@@ -55,6 +65,7 @@ class PeriodicWork:
     secondary: returns whether this cluster is a replication secondary, which runs tasks only for local mounts.
     check_side_effects: raises Unavailable while this cluster must not change external systems.
     event: records an audit event, given its name and its data as keyword arguments.
+    index: the index that the node's jobs share.
     """
 
     def __init__(
@@ -68,6 +79,7 @@ class PeriodicWork:
         secondary: Callable[[], bool] = lambda: False,
         check_side_effects: Callable[[], None] = lambda: None,
         event: Callable[..., None] | None = None,
+        index: MountIndex | None = None,
     ) -> None:
         self._event = event
         self._consensus = consensus
@@ -84,8 +96,13 @@ class PeriodicWork:
         self._runtime = runtime
         self._workers = WorkerPool()
         self._schedules: dict[str, _Schedule] = {}
-        self._due: deque[tuple[Scope, Mount]] = deque()
-        """Mounts found due by the last scan. A scan costs much more than most steps."""
+        self._due: deque[str] = deque()
+        """The UUIDs of the mounts found due by the last scan. A scan costs much more than most steps."""
+        self._tasks: dict[str, _Task] = {}
+        self._tasks_of: tuple[Tables, bool] | None = None
+        self._work = WorkSet[str](consensus)
+        self._index = index or MountIndex(consensus, barrier)
+        self._index.on_forget(self._forget)
 
     async def turn(self) -> float:
         """Run one LeaderLoop step and return the pause before the next."""
@@ -97,40 +114,69 @@ class PeriodicWork:
         Raises Fatal and node-level errors such as Sealed. An engine's errors are only logged.
         """
         if not self._working or not self._consensus.leader_term():
-            self._schedules.clear()
-            self._due.clear()
+            self._forget()
             return False
         due = await self._next()
         if due is None:
             return False
         self._check_side_effects()
-        scope, mount = due
-        if mount.local or not self._secondary():  # it may have been queued while this cluster was the primary
-            await self._run_with_backoff(scope, mount)
+        if due.mount.local or not self._secondary():  # it may have been queued while this cluster was the primary
+            await self._run_with_backoff(due)
         return True
 
-    async def _next(self) -> tuple[Scope, Mount] | None:
-        """Return the next due mount, and drop the schedules of mounts that no longer exist."""
-        if self._due:
-            return self._due.popleft()
-        txn, now_s = Transaction(self._consensus, self._barrier()), self._runtime.monotonic()
-        mounts: dict[str, tuple[Scope, Mount]] = {}
-        secondary = self._secondary()
-        for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1):
-            for mount in (await _table(txn, scope)).mounts.values():
-                if (mount.kind, mount.type) in self._working and (mount.local or not secondary):
-                    mounts[mount.uuid] = scope, mount
-        self._schedules = {uuid: self._schedules.get(uuid) or _Schedule(now_s) for uuid in mounts}
-        due = [uuid for uuid, schedule in self._schedules.items() if schedule.due_s <= now_s]
-        self._due.extend(mounts[uuid] for uuid in sorted(due, key=lambda uuid: self._schedules[uuid].due_s))
-        return self._due.popleft() if self._due else None
+    def _forget(self) -> None:
+        self._tasks, self._tasks_of, self._schedules = {}, None, {}
+        self._due.clear()
+        self._work.replace(())
 
-    async def _run_with_backoff(self, scope: Scope, mount: Mount) -> None:
-        engine, schedule = self._working[mount.kind, mount.type], self._schedules[mount.uuid]
+    async def _next(self) -> _Task | None:
+        """Return the next due mount that is enabled now and may have work."""
+        await self._update_tasks()
+        if not self._due:
+            now_s = self._runtime.monotonic()
+            due_s = {uuid: self._schedules.setdefault(uuid, _Schedule(now_s)).due_s for uuid in self._work.active}
+            self._due.extend(sorted((uuid for uuid in due_s if due_s[uuid] <= now_s), key=due_s.__getitem__))
+        skipped = 0
+        while self._due:
+            task = self._tasks.get(self._due.popleft())
+            if task is not None and not await self._is_idle(task):
+                return task
+            skipped += 1
+            if skipped % BATCH == 0:
+                await asyncio.sleep(0)
+                await self._update_tasks()
+        return None
+
+    async def _update_tasks(self) -> None:
+        """Follow the changes to the mount tables and to the cluster's role."""
+        tables, secondary = await self._index.tables(), self._secondary()
+        if self._tasks_of == (tables, secondary):
+            return
+        self._tasks_of = tables, secondary
+        self._tasks = {
+            mount.uuid: _Task(scope, path, mount)
+            for scope, table in tables.mounts.items()
+            for path, mount in table.mounts.items()
+            if (mount.kind, mount.type) in self._working and (mount.local or not secondary)
+        }
+        self._schedules = {uuid: schedule for uuid, schedule in self._schedules.items() if uuid in self._tasks}
+        self._work.replace(self._tasks)
+
+    async def _is_idle(self, task: _Task) -> bool:
+        folders = getattr(self._working[task.mount.kind, task.mount.type], "work_folders", None)
+        if folders is None:
+            return False
+        prefix = task.mount.records(task.scope)
+        paths = [f"{prefix}/{folder}".removesuffix("/") for folder in folders]
+        return await self._work.is_idle(Transaction(self._consensus, self._barrier()), task.mount.uuid, paths)
+
+    async def _run_with_backoff(self, task: _Task) -> None:
+        mount = task.mount
+        engine, schedule = self._working[mount.kind, mount.type], self._schedules.setdefault(mount.uuid, _Schedule(0))
         period_s = PERIOD_S_MIN
         try:
             period_s = max(PERIOD_S_MIN, float(engine.period_s))
-            more = await self._run_step(engine, scope, mount)
+            more = await self._run_step(engine, *task)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
@@ -143,13 +189,9 @@ class PeriodicWork:
         schedule.failures = 0
         schedule.due_s = self._runtime.monotonic() + (0 if more else period_s)
 
-    async def _run_step(self, engine: Any, scope: Scope, mount: Mount) -> bool:
+    async def _run_step(self, engine: Any, scope: Scope, mount_path: str, mount: Mount) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
-        mounts = (await _table(txn, scope)).mounts  # also makes the table a precondition
-        mount_path = next((path for path, current in mounts.items() if current == mount), None)
-        if mount_path is None:
-            return False
         effects: list[tuple[str, str]] = []
         context = PeriodicContext(
             now=self._runtime.now(),
@@ -163,6 +205,8 @@ class PeriodicWork:
             more = bool(await engine.periodic(context, txn.view(mount.records(scope))))
         if not txn.writes:
             return more
+        if (await _table(txn, scope)).mounts.get(mount_path) != mount:  # also makes the table a precondition
+            return True
         outcome = await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S)
         if isinstance(outcome, Applied) and self._event is not None:
             for name, path in effects:

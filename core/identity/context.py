@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table_in
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -69,4 +69,4 @@ async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:
 
 async def mounts(view: StorageView) -> MountTable:
     """Return the namespace's mount table."""
-    return MountTable.decode(await view.get(MOUNTS_NAME))
+    return await mount_table_in(view)

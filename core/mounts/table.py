@@ -3,23 +3,30 @@
 Each namespace's table is one record (`shared/core/mounts` for the root). A mount stores its data under its UUID
 (`shared/mount/<uuid>/`; see `scope.py` for other namespaces), so moving it does not touch its data, and a new mount at
 an old path starts empty.
+
+The record omits default values, to fit 10,000 mounts. The defaults of `Mount` and `MountConfig` must never change.
 """
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+from typing import Protocol, TypeVar
 from uuid import UUID
 
 import msgspec
 
 from holdfast.core.mounts.scope import Scope
-from holdfast.proto.errors import Corruption, NotFound
+from holdfast.proto.errors import Corruption, FailedPrecondition, NotFound
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 MOUNTS_NAME = "mounts"
 """The name of the table's record below `Scope.shared()`."""
+
+TABLE_BYTES_MAX = 1792 * 1024
+"""The size up to which a mount table or the namespace table may grow. The rest of a batch is for its other writes."""
 
 NO_ROUTE = {"missing": "route"}
 """The details that distinguish a NotFound for an unknown route from one for missing data."""
@@ -29,6 +36,8 @@ LOCAL_MOUNTS = "mount"
 
 AUTH_PREFIX = "auth/"
 """The path prefix of auth methods. Secrets engines cannot use it."""
+
+T = TypeVar("T")
 
 
 class Kind(enum.StrEnum):
@@ -52,7 +61,7 @@ class LockoutConfig(msgspec.Struct, frozen=True, kw_only=True):
     disabled: bool = False
 
 
-class MountConfig(msgspec.Struct, frozen=True, kw_only=True):
+class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A mount's tuning settings (see `tuning.py`). Durations are in seconds; 0 means the system default."""
 
     default_lease_ttl_s: int = 0
@@ -66,7 +75,7 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True):
     user_lockout: LockoutConfig | None = None
 
 
-class Mount(msgspec.Struct, frozen=True, kw_only=True):
+class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A mount table entry.
 
     created: RFC 3339, UTC.
@@ -102,14 +111,22 @@ class MountTable:
     """The mounts of a namespace, by path. Paths end in "/".
 
     dropping: the storage prefixes of disabled mounts that await garbage collection.
-    auth_uuids: the UUIDs of the enabled auth methods.
     """
 
     def __init__(self, mounts: Mapping[str, Mount], dropping: Sequence[str] = ()) -> None:
         self._mounts = dict(mounts)
         self.dropping = tuple(dropping)
-        self.auth_uuids = frozenset(mount.uuid for mount in self._mounts.values() if mount.kind is Kind.AUTH)
-        self._by_segments = {tuple(path.removesuffix("/").split("/")): path for path in self._mounts}
+
+    @cached_property
+    def auth_uuids(self) -> frozenset[str]:
+        """The UUIDs of the enabled auth methods."""
+        auth = Kind.AUTH
+        return frozenset([mount.uuid for mount in self._mounts.values() if mount.kind is auth])
+
+    @cached_property
+    def by_uuid(self) -> Mapping[str, Mount]:
+        """All mounts, by UUID."""
+        return {mount.uuid: mount for mount in self._mounts.values()}
 
     @property
     def mounts(self) -> Mapping[str, Mount]:
@@ -122,9 +139,9 @@ class MountTable:
         Raises NotFound if no mount serves the path.
         """
         for length in range(len(path), 0, -1):
-            mount_path = self._by_segments.get(tuple(path[:length]))
-            if mount_path is not None:
-                return mount_path, self._mounts[mount_path], path[length:]
+            mount_path = "/".join(path[:length]) + "/"
+            if (mount := self._mounts.get(mount_path)) is not None:
+                return mount_path, mount, path[length:]
         if path and f"{path[0]}/" == AUTH_PREFIX:
             raise NotFound("no auth method is enabled at this path: see `holdfast auth list`", details=NO_ROUTE)
         raise NotFound("no mount serves this path: see `holdfast secrets list`", details=NO_ROUTE)
@@ -147,17 +164,43 @@ async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
 
     If the table is missing, raises Corruption for the root namespace and NotFound for any other.
     """
-    return await txn.parsed(scope.shared(MOUNTS_NAME), MountTable.decode if scope.is_root else _decode_if_replicated)
+    table = await txn.parsed(scope.shared(MOUNTS_NAME), _decode_if_present)
+    if table is not None:
+        return table
+    if scope.is_root:
+        return MountTable.decode(None)
+    raise NotFound(
+        "this cluster has no data for the namespace, because a replication filter excluded it: send the request to"
+        " a cluster that has it, or after a promotion run `holdfast operator replication unsent apply` there",
+        details=NO_ROUTE,
+    )
 
 
-def _decode_if_replicated(record: bytes | None) -> MountTable:
-    if record is None:
-        raise NotFound(
-            "this cluster has no data for the namespace, because a replication filter excluded it: send the request to"
-            " a cluster that has it, or after a promotion run `holdfast operator replication unsent apply` there",
-            details=NO_ROUTE,
-        )
-    return MountTable.decode(record)
+async def find_mount_table(txn: Transaction, scope: Scope) -> MountTable | None:
+    """Read a namespace's mount table like `mount_table`, but return None if it is missing."""
+    return await txn.parsed(scope.shared(MOUNTS_NAME), _decode_if_present)
+
+
+class _ParsingView(Protocol):
+    async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T: ...
+
+
+async def mount_table_in(view: _ParsingView) -> MountTable:
+    """Read the mount table through a view of `Scope.shared()`. It shares the cached table that routed the request.
+
+    Raises Corruption if the table is missing.
+    """
+    return await view.parsed(MOUNTS_NAME, _decode_if_present) or MountTable.decode(None)
+
+
+def _decode_if_present(record: bytes | None) -> MountTable | None:
+    return None if record is None else MountTable.decode(record)
+
+
+def check_table_size(record: bytes, what: str, remedy: str) -> None:
+    """Raise FailedPrecondition if an encoded table is too large. Removing an entry must never depend on this check."""
+    if len(record) > TABLE_BYTES_MAX:
+        raise FailedPrecondition(f"{what} would exceed its size limit of {TABLE_BYTES_MAX} bytes: {remedy}")
 
 
 def new_mount(

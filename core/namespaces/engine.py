@@ -7,7 +7,7 @@ Deleting removes the namespace from the table, which immediately stops its reque
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
@@ -16,7 +16,7 @@ import msgspec
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.table import check_table_size, find_mount_table
 from holdfast.core.namespaces import api_lock
 from holdfast.core.namespaces.defaults import initialize_namespace
 from holdfast.core.namespaces.records import NamespaceMetadata, metadata_path
@@ -24,13 +24,15 @@ from holdfast.core.namespaces.table import (
     DEPTH_MAX,
     NAME_BYTES_MAX,
     NAMESPACES_MAX,
+    NAMESPACES_MAX_AT_LEVEL_1,
     TABLE_PATH,
     Namespace,
     Namespaces,
     stored_namespaces,
 )
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Object
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -124,10 +126,10 @@ async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
         and path != ctx.scope.path
         and (ctx.data["recursive"] or path.count("/") == ctx.scope.path.count("/") + 1)
     )
-    paths = [path for path in paths if await _may_learn(ctx, path.removeprefix(ctx.scope.path))]
+    paths = [path async for path in paced(paths) if await _may_learn(ctx, path.removeprefix(ctx.scope.path))]
     if not paths:
         raise NotFound("this namespace has no child namespaces")
-    keys = {path.removeprefix(ctx.scope.path): await _to_response(txn, table, path) for path in paths}
+    keys = {path.removeprefix(ctx.scope.path): await _to_response(txn, table, path) async for path in paced(paths)}
     return Response(data={"keys": list(keys), "key_info": keys})
 
 
@@ -162,15 +164,19 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     parent = await _parent_for(txn, table, path)
     if len(table.by_path) >= NAMESPACES_MAX:
         raise FailedPrecondition(f"the limit of {NAMESPACES_MAX} namespaces is reached: delete one first")
+    if len(table.by_path) >= NAMESPACES_MAX_AT_LEVEL_1:
+        (await txn.feature_level()).require(FeatureLevel.V0_3, f"having over {NAMESPACES_MAX_AT_LEVEL_1} namespaces")
     created = Namespace(
-        id=_new_id({namespace.id for namespace in table.by_path.values()}, ctx.random_bytes),
+        id=_new_id(table.paths_by_id, ctx.random_bytes),
         uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
     )
     about = NamespaceMetadata(
         created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {})
     )
     table = Namespaces({**table.by_path, path: created}, table.dropping)
-    txn.put(TABLE_PATH, table.encode())
+    record = table.encode()
+    check_table_size(record, "the namespace table", "delete a namespace, or use shorter names")
+    txn.put(TABLE_PATH, record)
     txn.put(metadata_path(path, parent), about.encode())
     initialize_namespace(txn, Scope(created.id, created.uuid, path), {}, ctx.random_bytes)
     return Response(data=await _to_response(txn, table, path))
@@ -195,8 +201,8 @@ async def _parent_for(txn: Transaction, table: Namespaces, path: str) -> Scope:
     if parent is None:
         raise NotFound("the parent namespace does not exist: create it first")
     table.check_open(parent)
-    mounts = await txn.get(parent.shared(MOUNTS_NAME))
-    if mounts is not None and any(taken.split("/")[0] == name for taken in MountTable.decode(mounts).mounts):
+    mounts = await find_mount_table(txn, parent)
+    if mounts is not None and any(taken.startswith(f"{name}/") for taken in mounts.mounts):
         raise AlreadyExists("a mount's path begins with this name: choose another name, or move the mount")
     return parent
 
@@ -267,7 +273,7 @@ def _merge_metadata(metadata: Mapping[str, str], changes: Mapping[str, Any]) -> 
     return changed
 
 
-def _new_id(taken: set[str], random_bytes: Callable[[int], bytes]) -> str:
+def _new_id(taken: Container[str], random_bytes: Callable[[int], bytes]) -> str:
     while True:
         created = "".join(_ID_ALPHABET[byte % len(_ID_ALPHABET)] for byte in random_bytes(_ID_CHARS))
         if created not in taken:

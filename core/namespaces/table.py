@@ -6,6 +6,7 @@ Without the record, only the root exists. Custom metadata is stored separately (
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 
 import msgspec
 
@@ -19,8 +20,11 @@ TABLE_NAME = "namespaces"
 
 TABLE_PATH = ROOT.shared(TABLE_NAME)
 
-NAMESPACES_MAX = 1000
-"""The maximum number of non-root namespaces. Every request reads the table."""
+NAMESPACES_MAX = 10_000
+"""The maximum number of non-root namespaces."""
+
+NAMESPACES_MAX_AT_LEVEL_1 = 1000
+"""The background jobs of 0.2.0 ignore namespaces beyond this number."""
 
 DEPTH_MAX = 8
 """The maximum nesting depth below the root."""
@@ -33,7 +37,7 @@ PATH_BYTES_MAX = DEPTH_MAX * (NAME_BYTES_MAX + 1)
 _ONLY_ROOT = (ROOT,)
 
 
-class Namespace(msgspec.Struct, frozen=True, kw_only=True):
+class Namespace(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A namespace table entry. lock: the hash of the unlock key; None if the namespace is not locked."""
 
     id: str
@@ -67,7 +71,11 @@ class Namespaces:
     def __init__(self, namespaces: Mapping[str, Namespace], dropping: Sequence[str] = ()) -> None:
         self.by_path = dict(namespaces)
         self.dropping = tuple(dropping)
-        self._by_id = {namespace.id: path for path, namespace in self.by_path.items()}
+
+    @cached_property
+    def paths_by_id(self) -> Mapping[str, str]:
+        """The path of each namespace, by its ID."""
+        return {namespace.id: path for path, namespace in self.by_path.items()}
 
     def scope(self, path: str) -> Scope | None:
         """Return the namespace at a path, or None."""
@@ -75,6 +83,10 @@ class Namespaces:
             return ROOT
         entry = self.by_path.get(path)
         return None if entry is None else Scope(entry.id, entry.uuid, path)
+
+    def scopes(self) -> list[Scope]:
+        """Return all namespaces in path order, the root first."""
+        return [ROOT, *(Scope(self.by_path[path].id, self.by_path[path].uuid, path) for path in sorted(self.by_path))]
 
     def locked(self, path: str) -> bool:
         """Return whether the namespace at a path, or one of its ancestors, is locked."""
@@ -94,7 +106,7 @@ class Namespaces:
 
     def scope_of_token(self, token: str) -> Scope:
         """Return the namespace named by a token's suffix, or the root if the suffix is unknown."""
-        path = self._by_id.get(token.rpartition(".")[2])
+        path = self.paths_by_id.get(token.rpartition(".")[2])
         return ROOT if path is None else self.scope(path) or ROOT
 
     def locate(self, namespace: str, path: str) -> NamespacePath:

@@ -21,7 +21,7 @@ from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.pipeline.call import Admitted, Call, Intent
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
@@ -219,8 +219,8 @@ class SideEffectRunner:
 
 async def _is_mounted(intent: Intent, txn: Transaction) -> bool:
     """Return whether the mount still exists unchanged. Makes the mount table a precondition."""
-    record = await txn.get(intent.admitted.context.scope.shared(MOUNTS_NAME))
-    return record is not None and intent.admitted.route.mount in MountTable.decode(record).mounts.values()
+    table, mount = await find_mount_table(txn, intent.admitted.context.scope), intent.admitted.route.mount
+    return table is not None and mount is not None and table.by_uuid.get(mount.uuid) == mount
 
 
 async def _load_unconfirmed(txn: Transaction, intent: Intent) -> LeaseEntry | None:

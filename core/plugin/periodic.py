@@ -42,7 +42,11 @@ class PeriodicContext:
 
 
 class Periodic(Protocol):
-    """An engine with a periodic task."""
+    """An engine with a periodic task.
+
+    It may also have `work_folders`, the storage folders from which the task takes its work; "" is the whole mount. The
+    task is then not run for a mount while all of them are empty.
+    """
 
     @property
     def period_s(self) -> float:

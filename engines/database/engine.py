@@ -31,7 +31,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
-from holdfast.core.plugin.helpers.due_index import do_first_due
+from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
@@ -183,6 +183,7 @@ class DatabaseEngine:
     type = "database"
     help = "Dynamic database credentials, compatible with Vault's database engine."
     period_s = 10
+    work_folders = (DUE,)
 
     def __init__(self, connections: Connections | None = None) -> None:
         self._connections = connections or Connections()

@@ -22,6 +22,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
+from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
@@ -57,6 +58,7 @@ from holdfast.engines.kv.metadata import (
 )
 from holdfast.engines.kv.random_password import RULES, random_password
 from holdfast.engines.kv.records import (
+    PURGE,
     decode_secret,
     drop,
     load,
@@ -103,6 +105,7 @@ class KvEngine:
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
     period_s = PERIOD_S
+    work_folders = (DUE, PURGE)
 
     def __init__(self, databases: Databases | None = None) -> None:
         self._databases = databases

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
-from holdfast.core.plugin.helpers.due_index import do_first_due
+from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import trust_of
 from holdfast.core.plugin.helpers.ldap import CONNECTION_FIELDS, check_feature_level, connection_settings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
@@ -117,6 +117,7 @@ class LdapEngine:
     type = "ldap"
     help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
     period_s = 10
+    work_folders = (DUE,)
 
     def __init__(self, directory: LdapClient | None = None) -> None:
         self._directory = directory or LdapClient()

@@ -29,6 +29,7 @@ class TransitEngine:
     type = "transit"
     help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
     period_s = 60.0
+    work_folders = ("",)
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()

@@ -12,6 +12,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, ReplicationState, encode
 from holdfast.cluster.replication.replication import Replication
+from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
@@ -32,9 +33,22 @@ EVERY_S = 2.0
 
 
 class PathFilters:
-    """Manages the filters on the leader of a primary. barrier: returns the barrier or raises Sealed."""
+    """Manages the filters on the leader of a primary. barrier: returns the barrier or raises Sealed.
 
-    def __init__(self, replication: Replication, consensus: Consensus, barrier: Callable[[], Barrier]) -> None:
+    index: lets `step` skip its work while no table changes."""
+
+    def __init__(
+        self,
+        replication: Replication,
+        consensus: Consensus,
+        barrier: Callable[[], Barrier],
+        index: MountIndex | None = None,
+    ) -> None:
+        self._index = index
+        self._settled: tuple[Tables, int] | None = None
+        """The tables and the revision of the replication state for which all filters are adapted and pruned."""
+        if index is not None:
+            index.on_forget(self._forget)
         self._replication = replication
         self._consensus = consensus
         self._barrier = barrier
@@ -83,13 +97,22 @@ class PathFilters:
         state_tracker = self._replication.state_tracker
         revision, filters = state_tracker.revision, state_tracker.filters
         if filters and self._consensus.leads():
-            layout = await self._layout()
+            subject = None if self._index is None else (await self._index.tables(), revision)
+            if subject is not None and subject == self._settled:
+                return EVERY_S
+            layout, pruned = await self._layout(), True
             for name, old in filters.items():
-                new = await self._for_feature_level(update_filter(old, layout, prune=self._has_applied(name, layout)))
+                prune = self._has_applied(name, layout)
+                pruned = pruned and prune
+                new = await self._for_feature_level(update_filter(old, layout, prune=prune))
                 if new != old and state_tracker.revision == revision:
                     await self._replication.transitions.filter(name, new)
                     return 0.0  # the other filters may have changed meanwhile
+            self._settled = subject if pruned else None
         return EVERY_S
+
+    def _forget(self) -> None:
+        self._settled = None
 
     async def amend(self, batch: Batch, secondary: str = "") -> tuple[Batch, Mapping[str, Filter]]:
         """Add the adapted filters to a batch that changes a mount table or the namespace table. Return the batch and

@@ -16,10 +16,11 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core import tokens
-from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.namespaces.table import NAMESPACES_MAX
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin.names import paced
 from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.config import NodeConfig
@@ -34,6 +35,10 @@ from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.feature_level import NEWEST_LEVEL
 from holdfast.storage.transaction import Transaction
+
+SALTS_PER_BATCH = 500
+
+BUSY_S = 0.05
 
 Step = Callable[[], Awaitable[float]]
 
@@ -91,30 +96,53 @@ class NodeReplication(Replication):
                 ) from None
         return level
 
-    def own_namespaces(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> Step:
+    def own_namespaces(self, consensus: Consensus, barrier: Callable[[], Barrier], index: MountIndex) -> Step:
         """Return the leader job that creates this cluster's token salt in each namespace. The primary creates only its
         own when it creates a namespace. barrier: returns the barrier or raises Sealed.
         """
+        complete: Tables | None = None
+        salted: set[str] = set()
+
+        def forget() -> None:
+            nonlocal complete
+            complete = None
+            salted.clear()
+
+        index.on_forget(forget)
 
         async def step() -> float:
             """Create the missing salts. This continues after a promotion, for the namespaces that arrived last."""
+            nonlocal complete
             state_tracker = self.state_tracker
             serves = state_tracker.current is not None and not state_tracker.closed and state_tracker.whole
-            if serves and consensus.leads():
-                txn = Transaction(consensus, barrier())
-                for scope in await scopes_after(txn, "", NAMESPACES_MAX):
-                    view = txn.view(tokens.tokens_prefix(scope))
-                    if await view.get("salt") is None:
-                        tokens.create_salt(view, self._runtime.random_bytes)
-                if txn.writes:
+            if not serves or not consensus.leads():
+                forget()  # a copy may replace the local records
+                return PAUSE_S
+            if (tables := await index.tables()) is complete:
+                return PAUSE_S
+            unchecked = [scope for scope in tables.scopes if not scope.is_root and scope.uuid not in salted]
+            txn = Transaction(consensus, barrier())
+            async for scope in paced(unchecked[:SALTS_PER_BATCH]):
+                view = txn.view(tokens.tokens_prefix(scope))
+                if await view.get("salt") is None:
+                    tokens.create_salt(view, self._runtime.random_bytes)
+                else:
+                    salted.add(scope.uuid)
+            if txn.writes:
+                current = (await stored_namespaces(txn)).by_path  # no salt may outlive a deleted namespace
+                if current == tables.namespaces.by_path:
                     await consensus.propose(txn.batch(), timeout_s=COMMIT_S)
+            if unchecked:
+                return BUSY_S
+            complete = tables
+            salted.intersection_update(scope.uuid for scope in tables.scopes)
             return PAUSE_S
 
         return step
 
-    def path_filters(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> PathFilters:
+    def path_filters(self, consensus: Consensus, barrier: Callable[[], Barrier], index: MountIndex) -> PathFilters:
         """Create and install the paths filters. barrier: returns the barrier or raises Sealed."""
-        filters = PathFilters(self, consensus, barrier)
+        filters = PathFilters(self, consensus, barrier, index)
         self.amend_filters = filters.amend
         return filters
 

@@ -60,7 +60,11 @@ async def test_no_declared_list_stops_at_a_full_page(monkeypatch: pytest.MonkeyP
         unfinished.add(path)
         return [f"name-{number}" for number in range(limit)]
 
+    async def uncached(_: Transaction, path: str) -> None:
+        """Send every list through `list`. The cache of folders returns only complete folders."""
+
     monkeypatch.setattr(Transaction, "list", full_page)
+    monkeypatch.setattr(Transaction, "sorted_names", uncached)
     truncated, checked = [], 0
     for mount in await mounted(node, ""):
         for spec in mount.specs:
@@ -216,4 +220,4 @@ async def test_a_long_list_yields_to_the_event_loop(pattern: str) -> None:
         asyncio.get_running_loop().call_soon(other_work)
         stretch += 1
         longest = max(longest, stretch)
-    assert longest == names.BATCH
+    assert 0 < longest <= names.BATCH

@@ -1,0 +1,120 @@
+"""All namespaces and mount tables in the leader's memory, so that background jobs read only what has changed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.plugin.names import paced
+from holdfast.core.tokens import tokens_prefix
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.feature_level import SEAL_KEY
+from holdfast.storage.transaction import Transaction
+
+
+@dataclass(frozen=True, eq=False)
+class Tables:
+    """The tables at one time. A change produces a new object, so jobs detect changes by identity.
+
+    scopes: all namespaces in path order, the root first.
+    mounts: the mount table of each namespace that this cluster has data for.
+    dropping: the namespaces whose mount tables list prefixes for garbage collection, in path order.
+    """
+
+    namespaces: Namespaces = field(repr=False)
+    scopes: Sequence[Scope] = field(repr=False)
+    mounts: Mapping[Scope, MountTable] = field(repr=False)
+    dropping: Sequence[Scope] = field(repr=False)
+
+
+class MountIndex:
+    """Follows the applied changes to the tables. barrier: returns the open barrier; raises Sealed.
+
+    It tells a job where to look for work, and is no precondition: a job that writes reads the table in its transaction.
+    """
+
+    def __init__(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> None:
+        self._consensus = consensus
+        self._barrier = barrier
+        self._lock = asyncio.Lock()
+        self._epoch: object = None
+        self._tables: Tables | None = None
+        self._keys: dict[Scope, bytes] = {}
+        self._watched: set[bytes] = set()
+        self._changed: set[bytes] = set()
+        self._dependents: list[Callable[[], None]] = []
+        consensus.subscribe(self._applied)
+
+    def on_forget(self, callback: Callable[[], None]) -> None:
+        """Register a function that drops what a job has derived from the stored state."""
+        self._dependents.append(callback)
+
+    def forget(self) -> None:
+        """Drop the tables and all that jobs have derived from them. Call this when the node is sealed."""
+        self._epoch = self._tables = None
+        self._keys, self._watched, self._changed = {}, set(), set()
+        for callback in self._dependents:
+            callback()
+
+    async def tables(self) -> Tables:
+        """Return the tables, with every change that was applied before the call. Raises Sealed and Corruption."""
+        async with self._lock:
+            try:
+                while True:
+                    epoch = await self._current_epoch()
+                    if epoch != self._epoch:
+                        self.forget()
+                        self._epoch = epoch
+                    if self._tables is not None and not self._changed:
+                        return self._tables
+                    tables = await self._load(self._tables)
+                    if self._epoch is not None:  # otherwise `forget` was called meanwhile
+                        self._tables = tables
+                        return tables
+            except BaseException:
+                self.forget()
+                raise
+
+    async def _current_epoch(self) -> object:
+        """Return a value that changes when the state may have been replaced without a list of the changed keys.
+
+        Only a follower installs a snapshot, and a restore raises the revision of every record, so also of these two.
+        """
+        barrier = self._barrier()
+        keys = SEAL_KEY, barrier.physical(f"{tokens_prefix(ROOT)}/salt")
+        records = [await self._consensus.get(key) for key in keys]
+        return barrier, self._consensus.leader_term(), [record and record.revision for record in records]
+
+    async def _load(self, known: Tables | None) -> Tables:
+        """Read the tables that are new or have changed. Each key is watched before it is read."""
+        txn = Transaction(self._consensus, self._barrier())
+        changed, self._changed = self._changed, set()
+        namespaces_key = txn.physical(TABLE_PATH)
+        self._watched.add(namespaces_key)
+        if known is None or namespaces_key in changed:
+            namespaces = await stored_namespaces(txn)
+            scopes: Sequence[Scope] = namespaces.scopes()
+        else:
+            namespaces, scopes = known.namespaces, known.scopes
+        keys: dict[Scope, bytes] = {}
+        mounts: dict[Scope, MountTable] = {}
+        async for scope in paced(scopes):
+            key = self._keys.get(scope)
+            if known is None or key is None or key in changed:
+                key = txn.physical(scope.shared(MOUNTS_NAME))
+                self._watched.add(key)
+                if (record := await txn.get(scope.shared(MOUNTS_NAME))) is not None:
+                    mounts[scope] = MountTable.decode(record)
+            elif (table := known.mounts.get(scope)) is not None:
+                mounts[scope] = table
+            keys[scope] = key
+        self._keys, self._watched = keys, {namespaces_key, *keys.values()}
+        return Tables(namespaces, scopes, mounts, [scope for scope, table in mounts.items() if table.dropping])
+
+    def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
+        self._changed |= self._watched.intersection(changed)

@@ -1,0 +1,137 @@
+"""Idle mounts and namespaces cause no reads, and large tables and group memberships need feature level 2."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.feature_levels import set_level
+
+from holdfast.core.background.deferred_writes import DeferredWrites
+from holdfast.core.background.mount_index import MountIndex
+from holdfast.core.identity import membership
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.namespaces import engine as namespaces_engine
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.engines.kv.engine import KvEngine
+from holdfast.proto.errors import FailedPrecondition, Sealed
+from holdfast.storage.feature_level import FeatureLevel
+
+
+class CountingKv(KvEngine):
+    steps = 0
+
+    async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
+        self.steps += 1
+        return await super().periodic(context, view)
+
+
+async def count_reads(node: CoreNode, work: Callable[[], Awaitable[object]]) -> int:
+    """Return how many records and folders the work reads."""
+    reads = 0
+
+    def counted(read: Any) -> Any:
+        def call(*arguments: Any) -> Any:
+            nonlocal reads
+            reads += 1
+            return read(*arguments)
+
+        return call
+
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("get", "children"):
+            patch.setattr(node.consensus, name, counted(getattr(node.consensus, name)))
+        await work()
+    return reads
+
+
+@pytest.mark.parametrize("secondary", [False, True])
+async def test_background_jobs_read_the_same_whatever_the_number_of_idle_mounts_and_namespaces(secondary: bool) -> None:
+    node = await CoreNode().bootstrap()
+    shared = {"index": MountIndex(node.consensus, node.open_barrier), "secondary": lambda: secondary}
+    periodic, housekeeper = node.periodic_work(KvEngine(), **shared), node.housekeeper(**shared)
+    deferred = DeferredWrites(node.consensus, barrier=node.open_barrier, can_write=lambda: True)
+
+    async def run_jobs() -> None:
+        node.time += 60
+        while await periodic.step() or await housekeeper.step():
+            pass
+        await deferred.turn()
+
+    await run_jobs()
+    before = await count_reads(node, run_jobs)
+    for number in range(5):
+        await node.ask("update", f"sys/mounts/m{number}", {"type": "kv"})
+        await node.ask("update", f"sys/namespaces/n{number}")
+        await node.ask("update", f"n{number}/sys/mounts/own", {"type": "kv", "local": True})
+        await node.ask("update", f"m{number}/data/secret", {"data": {"a": "b"}})
+    await run_jobs()
+    assert await count_reads(node, run_jobs) == before
+
+
+async def test_an_idle_mount_resumes_periodic_work_after_a_write_and_after_a_restore() -> None:
+    node, engine = await CoreNode().bootstrap(), CountingKv()
+    work = node.periodic_work(engine)
+
+    async def steps_after(seconds: float) -> int:
+        node.time, engine.steps = node.time + seconds, 0
+        while await work.step():
+            pass
+        return engine.steps
+
+    await node.ask("update", "secret/data/a", {"data": {"a": "b"}})
+    assert await steps_after(60) == 0
+    await node.ask("delete", "secret/metadata/a", {"recovery_window": "168h"})
+    snapshot = dict(node.consensus.records)
+    assert await steps_after(60) == 1
+    assert await steps_after(8 * 86_400) == 1
+    assert await steps_after(60) == 0, "the secret was purged"
+    node.consensus.restore(snapshot)
+    assert await steps_after(60) == 1
+
+
+async def test_the_index_reads_only_changed_tables_and_retains_nothing_while_sealed() -> None:
+    node = await CoreNode().bootstrap()
+    index = MountIndex(node.consensus, node.open_barrier)
+    for name in "abc":
+        await node.ask("update", f"sys/namespaces/{name}")
+    before = await index.tables()
+    idle = await count_reads(node, index.tables)
+    await node.ask("update", "b/sys/mounts/new", {"type": "kv"})
+    assert await count_reads(node, index.tables) == idle + 1
+    await node.ask("delete", "sys/namespaces/a")
+    after = await index.tables()
+    assert {scope.path: [*table.mounts] for scope, table in after.mounts.items()} == {
+        "": ["secret/"],
+        "b/": ["new/"],
+        "c/": [],
+    }
+    assert after.mounts[ROOT] is before.mounts[ROOT]
+    node.sealed = True
+    with pytest.raises(Sealed):
+        await index.tables()
+    assert index._tables is None
+
+
+async def test_more_namespaces_need_feature_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(namespaces_engine, "NAMESPACES_MAX_AT_LEVEL_1", 1)
+    node = await CoreNode().bootstrap()
+    await set_level(node, min(FeatureLevel))
+    await node.ask("update", "sys/namespaces/a")
+    with pytest.raises(FailedPrecondition, match="over 1 namespaces needs feature level 2"):
+        await node.ask("update", "sys/namespaces/b")
+    await set_level(node, FeatureLevel.V0_3)
+    await node.ask("update", "sys/namespaces/b")
+
+
+async def test_more_groups_need_feature_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership, "GROUPS_OF_ENTITY_MAX_AT_LEVEL_1", 1)
+    node = await CoreNode().bootstrap()
+    await set_level(node, min(FeatureLevel))
+    members = {"member_entity_ids": [(await node.ask("update", "identity/entity", {"name": "ann"}))["id"]]}
+    await node.ask("update", "identity/group", members)
+    with pytest.raises(FailedPrecondition, match="over 1 groups needs feature level 2"):
+        await node.ask("update", "identity/group", members)
+    await set_level(node, FeatureLevel.V0_3)
+    await node.ask("update", "identity/group", members)
