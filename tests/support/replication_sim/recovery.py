@@ -138,8 +138,11 @@ async def _rebuild(world: World, cluster: Cluster, primary: Cluster) -> None:
     world.counts["rebuilt"] += 1
     world.model.durable.clear()  # its unsent changes are gone
     world.snapshots.pop(cluster.name, None)
-    await revoke_secondary(world, primary, cluster.name)
-    invited = await world.admin(primary, "update", "sys/replication/dr/primary/secondary-token", {"id": cluster.name})
+    entry = next(entry for entry in primary.replication_state.secondaries if entry.site.name == cluster.name)
+    await revoke_secondary(world, primary, entry.id)
+    invited = await world.admin(
+        primary, "update", "sys/replication/dr/primary/secondary-token", {"id": f"{cluster}-dr"}
+    )
     root_token = await cluster.initialize()
     await cluster.request(
         "update", "sys/replication/dr/secondary/enable", {"token": invited.data["token"]}, token=root_token
@@ -197,7 +200,9 @@ async def _reapply_unsent(world: World, primary: Cluster, values: Mapping[str, V
     for holder in holders:
         await world.admin(holder, "read", _UNSENT)
         await world.admin(holder, "delete", _UNSENT)
-    model.record(world.history_of(primary), to_state(await world.read_all(primary, model.paths) if lost else values))
+    values = await world.read_all(primary, model.paths) if lost else values
+    model.record(world.history_of(primary), to_state(values))
+    model.waive([secret for secret, value in lost.items() if values[secret] != value])  # a later fork changed it again
 
 
 async def _remove_filters(world: World, primary: Cluster, holders: list[Cluster]) -> None:

@@ -217,12 +217,13 @@ async def attach(world: World, cluster: Cluster, primary: Cluster) -> None:
         performance = cluster is world.rome or (primary is world.rome and world.chance(0.5))
         await demote_cluster(world, cluster, Mode.PERFORMANCE if performance else Mode.DR)
     mode = cluster.following.mode
+    secondary_id = cluster.name if mode is Mode.PERFORMANCE else f"{cluster}-dr"  # a filter is bound to the ID
     for entry in primary.replication_state.secondaries:
-        if entry.site.name == cluster.name or entry.id == cluster.name:
+        if entry.site.name == cluster.name:
             await revoke_secondary(world, primary, entry.id)
     world.trace.add(f"  {cluster}: update-primary to {primary} ({mode.value})")
     path = f"sys/replication/{mode.value}/primary/secondary-token"
-    token = (await world.admin(primary, "update", path, {"id": cluster.name})).data["token"]
+    token = (await world.admin(primary, "update", path, {"id": secondary_id})).data["token"]
     world.model.current_at.pop(cluster.name, None)
     await command_secondary(world, cluster, "update-primary", {"token": token})
     world.counts["update-primary"] += 1
