@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.core.policy.parameters import refusal
+from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.rules import Capability, read
 from holdfast.core.policy.templates import Directive
 from holdfast.proto.errors import InvalidArgument
@@ -120,22 +120,22 @@ def test_a_number_of_many_digits_is_refused_and_not_read() -> None:
 
 
 def test_two_spellings_of_a_parameter_are_both_looked_at() -> None:
-    bounds: Any = {"allowed": {"color": ("red",)}, "denied": {"size": ("big",)}, "required": frozenset()}
-    assert not refusal({"color": "red"}, **bounds)
+    bounds: Any = {"allowed": {"color": ("red",)}, "denied": {"size": ("big",)}, "required": frozenset(), "fields": {}}
+    assert not parameter_denial({"color": "red"}, **bounds)
     for data in (
         {"color": "blue", "COLOR": "red"},
         {"COLOR": "red", "color": "blue"},
         {"color": "red", "size": "big", "SIZE": "small"},
     ):
-        assert refusal(data, **bounds)
+        assert parameter_denial(data, **bounds)
 
 
 def test_text_with_commas_is_allowed_only_where_it_is_as_text_and_as_a_list() -> None:
-    bounds: Any = {"allowed": {"policies": ("team-*", "x, y")}, "denied": {}, "required": frozenset()}
+    bounds: Any = {"allowed": {"policies": ("team-*", "x, y")}, "denied": {}, "required": frozenset(), "fields": {}}
     for value in ("team-a", "team-a, team-b", ["team-a", "team-b"], "x, y"):
-        assert not refusal({"policies": value}, **bounds)
+        assert not parameter_denial({"policies": value}, **bounds)
     for value in ("team-a,admin", "admin,team-a", ["team-a", "admin"], "x"):
-        assert refusal({"policies": value}, **bounds)
+        assert parameter_denial({"policies": value}, **bounds)
 
 
 def test_the_older_form_of_a_rule_gives_what_vault_gives() -> None:
@@ -181,7 +181,11 @@ def test_a_template_knows_its_parts_and_keeps_its_text() -> None:
 )
 def test_each_item_of_a_list_is_compared(value: object, denied: bool, allowed: bool) -> None:
     none = frozenset[str]()
-    told = refusal({"policies": value}, allowed=None, denied={"policies": ("admin", "*")}, required=none)
+    told = parameter_denial(
+        {"policies": value}, allowed=None, denied={"policies": ("admin", "*")}, required=none, fields={}
+    )
     assert bool(told) == denied
-    told = refusal({"policies": value}, allowed={"policies": ("web", "sh*")}, denied={}, required=none)
+    told = parameter_denial(
+        {"policies": value}, allowed={"policies": ("web", "sh*")}, denied={}, required=none, fields={}
+    )
     assert (not told) == allowed
