@@ -31,7 +31,7 @@ class MountedRig(LeaseRig):
         self.lead()
         return self
 
-    def lead(self) -> None:
+    def lead(self, **more: Any) -> None:
         """Begin the periodic work of a node that leads now."""
         runtime = Runtime(monotonic=lambda: self.monotonic, wall_clock=lambda: self.node.time)
         self.periodic = PeriodicWork(
@@ -40,6 +40,7 @@ class MountedRig(LeaseRig):
             methods={},
             barrier=self.node.open_barrier,
             runtime=runtime,
+            **more,
         )
 
     async def work(self) -> None:

@@ -343,6 +343,23 @@ async def test_a_static_role_that_is_deleted_leaves_no_key_that_nobody_knows() -
     assert cloud.users["app"] == set()
 
 
+async def test_a_scheduled_rotation_is_audited_once_and_only_when_it_succeeds() -> None:
+    cloud, events = UnansweredAws(), list[tuple[str, str, str]]()
+    role = {"username": "app", "rotation_period": "1h"}
+    root = {"access_key": "AKIAEXAMPLE", "secret_key": "s3cr3t"}
+    rig = await MountedRig(AwsEngine(cloud)).begin({"config/root": root, "static-roles/app": role})
+    rig.lead(event=lambda name, **data: events.append((name, data["effect"], data["path"])))
+    cloud.answers = False
+    rig.advance(3600 + 2 * SLOT_S)
+    await rig.work()
+    assert events == []
+    cloud.answers = True
+    for _ in range(3):  # the retry, and the step that sets the same key again
+        rig.advance(LATE_S + 2 * SLOT_S)
+        await rig.work()
+    assert events == [("periodic_effect", "static_role.rotate", "aws/static-roles/app")]
+
+
 async def test_no_two_static_roles_change_the_key_of_one_user() -> None:
     role = {"username": "app", "rotation_period": "1h"}
     rig = await MountedRig(AwsEngine(UnansweredAws())).begin({"static-roles/first": role})

@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -180,6 +181,8 @@ class Rotation(Generic[R, S]):
             if role.next_password
             else msgspec.structs.replace(role, tries=0, problem="")
         )
+        if role.next_password:
+            context.audit(Effect("static_role.rotate", f"update {self.folder}/{{name}}"), {"name": name})
         settles = role.intended + LATE_S if role.next_password else 0
         self.schedule(view, name, role, msgspec.structs.replace(after, settles=settles), now)
 
