@@ -131,6 +131,7 @@ class AzureMethod:
     kind = "auth"
 
     type = "azure"
+    sole_routes = ("config", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

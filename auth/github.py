@@ -100,6 +100,7 @@ class GithubMethod:
     kind = "auth"
 
     type = "github"
+    sole_routes = ("config", "map/teams", "map/teams/{name}", "map/users", "map/users/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

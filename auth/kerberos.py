@@ -121,6 +121,7 @@ class KerberosMethod:
     work_folders = ("used",)
 
     type = "kerberos"
+    sole_routes = ("config", "config/ldap", "groups", "groups/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -127,6 +127,7 @@ class KubernetesMethod:
     kind = "auth"
 
     type = "kubernetes"
+    sole_routes = ("config", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -77,6 +77,7 @@ class LdapMethod:
     kind = "auth"
 
     type = "ldap"
+    sole_routes = ("config", "groups", "groups/{name}", "users", "users/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -90,6 +90,7 @@ class RadiusMethod:
     kind = "auth"
 
     type = "radius"
+    sole_routes = ("config", "users", "users/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
         login = OperationSpec(

@@ -31,6 +31,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import Corruption, InvalidArgument
@@ -71,6 +72,12 @@ _OLDER = {
     "token_bound_cidrs": "bound_cidrs",
 }
 
+_WRITE_USER = Effect(
+    "user.write",
+    "update users/{username}",
+    vault_routes("update users/{username}/password", "update users/{username}/policies"),
+)
+
 
 class _User(Redacted, frozen=True, kw_only=True):
     password: PasswordHash
@@ -86,10 +93,11 @@ class UserpassMethod:
     kind = "auth"
 
     type = "userpass"
+    sole_routes = ("users", "users/{username}")
 
     def paths(self) -> Sequence[PathSpec]:
         policies = {name: _USER_FIELDS[name] for name in ("policies", "token_policies")}
-        return (
+        paths = (
             *_USERS.paths(),
             PathSpec(
                 "users/{username}/password",
@@ -120,6 +128,7 @@ class UserpassMethod:
                 unauthenticated=True,
             ),
         )
+        return with_effects(paths, [_WRITE_USER])
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the user's current parameters."""

@@ -159,7 +159,8 @@ class Core:
         policies = StoredPolicies()
         methods, batch = methods or {}, BatchTokens(self._gate)
         documents = Introspection(policies, lambda table, scope: router.mounted(table, scope))
-        mounts = [*system_mounts(engines, methods, batch), *policy_mounts(policies, batch), *password_mounts()]
+        mounts = [*system_mounts(engines, methods, batch), *password_mounts()]
+        mounts += policy_mounts(policies, batch, lambda *query: router.find(*query))
         network = network or NetworkGuard(runtime=runtime)
         mounts += [*lockout_mounts(), *network_mounts(network, node_id, self._find_rule_problem), *namespace_mounts()]
         mounts += lease_mounts(engines, check_side_effects)

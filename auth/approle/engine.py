@@ -48,6 +48,13 @@ class ApproleMethod:
     kind = "auth"
 
     type = "approle"
+    sole_routes = (
+        "role",
+        "role/{role_name}",
+        "role/{role_name}/role-id",
+        "role/{role_name}/secret-id",
+        "tidy/secret-id",
+    )
 
     def paths(self) -> Sequence[PathSpec]:
         login = OperationSpec(login_handler(_REFUSED, _login), "Log in and receive a token.", _LOGIN, in_turn=_meets)

@@ -32,6 +32,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
@@ -89,7 +90,7 @@ _ONE_BY_ONE = {
 
 def role_paths() -> Sequence[PathSpec]:
     """Return the paths that manage roles."""
-    return (
+    paths = (
         *_ROLES.paths(),
         PathSpec(
             "role/{role_name}/role-id",
@@ -102,6 +103,21 @@ def role_paths() -> Sequence[PathSpec]:
             caseless=True,
         ),
         *(_one(path, name) for path, name in _ONE_BY_ONE.items()),
+    )
+    return with_effects(paths, _effects())
+
+
+def _effects() -> Sequence[Effect]:
+    """Return the effects of the paths for single parameters, which read and write the role."""
+    role = "role/{role_name}"
+    writes = [
+        Via(f"update {role}/{path}", Check.NOT_EXCLUDED, renamed={path.replace("-", "_"): name})
+        for path, name in _ONE_BY_ONE.items()
+    ]
+    resets = [Via(f"delete {role}/{path}", Check.NOT_EXCLUDED, resets=name) for path, name in _ONE_BY_ONE.items()]
+    return (
+        Effect("role.read", f"read {role}", vault_routes(*(f"read {role}/{path}" for path in _ONE_BY_ONE))),
+        Effect("role.write", f"update {role}", (*writes, *resets, *vault_routes(f"update {role}/role-id"))),
     )
 
 

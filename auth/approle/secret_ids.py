@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, Networks, inside
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
@@ -56,13 +57,27 @@ _NEW = {
 _SECRET = Text("Value of the secret ID.", required=True, bytes_max=_SECRET_ID_BYTES_MAX, secret=True)
 _ACCESSOR = Text("Accessor of the secret ID.", required=True)
 
+_EFFECTS = tuple(
+    Effect(
+        f"secret_id.{verb}",
+        f"{operation} role/{{role_name}}/{canonical}",
+        vault_routes(f"{operation} role/{{role_name}}/{other}"),
+    )
+    for verb, operation, canonical, other in (
+        ("create", "update", "secret-id", "custom-secret-id"),
+        ("look_up", "update", "secret-id/lookup", "secret-id-accessor/lookup"),
+        ("destroy", "update", "secret-id/destroy", "secret-id-accessor/destroy"),
+        ("destroy", "delete", "secret-id/destroy", "secret-id-accessor/destroy"),
+    )
+)
+
 
 def secret_id_paths() -> Sequence[PathSpec]:
     """Return the paths that manage secret IDs."""
     by_id, by_accessor = {"secret_id": _SECRET}, {"secret_id_accessor": _ACCESSOR}
     base = "role/{role_name}"
     listing = OperationSpec(_list, "List the accessors of the role's secret IDs.")
-    return (
+    paths = (
         PathSpec(
             f"{base}/secret-id",
             {Operation.LIST: listing, Operation.UPDATE: OperationSpec(_generate, "Generate a secret ID.", _NEW)},
@@ -96,6 +111,7 @@ def secret_id_paths() -> Sequence[PathSpec]:
         ),
         _asking("tidy/secret-id", OperationSpec(_tidy, "Remove one page of expired and orphaned secret IDs.")),
     )
+    return with_effects(paths, _EFFECTS)
 
 
 def _asking(pattern: str, operation: OperationSpec, *, delete: bool = False) -> PathSpec:

@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -71,9 +72,24 @@ class AwsMethod:
         self._swept = ""
 
     type = "aws"
+    sole_routes = (
+        "config/certificate/{name}",
+        "config/certificates",
+        "config/client",
+        "config/identity",
+        "config/sts",
+        "config/sts/{name}",
+        "identity-accesslist",
+        "identity-accesslist/{instance_id}",
+        "role",
+        "role/{role}",
+        "role/{role}/tag",
+        "roletag-denylist",
+        "roletag-denylist/{role_tag...}",
+    )
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             *configuration.paths(),
             *_ROLES.paths(),
             *instances.paths(),
@@ -89,6 +105,7 @@ class AwsMethod:
                 _REFUSED, _login, _LOGIN, "Log in with a signed STS request or an EC2 instance identity document."
             ),
         )
+        return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView

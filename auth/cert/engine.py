@@ -111,6 +111,7 @@ class CertMethod:
     period_s = 60.0
 
     type = "cert"
+    sole_routes = ("certs", "certs/{role}", "config", "crls", "crls/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -42,6 +42,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -142,13 +143,15 @@ class GcpMethod:
     kind = "auth"
 
     type = "gcp"
+    sole_routes = ("config", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             _SETTINGS.spec(),
             *_ROLES.paths(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
+        return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report roles that a write would reject."""

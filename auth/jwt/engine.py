@@ -131,6 +131,7 @@ class JwtMethod:
     kind = "auth"
 
     type = "jwt"
+    sole_routes = ("config", "explain/{role}", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

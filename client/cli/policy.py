@@ -213,6 +213,9 @@ def _format_explanation(explanation: Mapping[str, Any]) -> str:
         f"Policies:  {', '.join(policies)}",
         f"Because:   {explanation['detail']}",
     ]
+    if explanation.get("deciding_path", explanation["path"]).rstrip("/") != explanation["path"].rstrip("/"):
+        lines.append(f"Checked:   {explanation['deciding_path']}")
+    lines += [f"Unchecked: {effect}" for effect in explanation.get("effects_not_evaluated") or ()]
     if missing := explanation.get("missing_policies"):
         lines.append(f"Missing:   no policy is named {' or '.join(missing)}: create it, or correct the name")
     rules = [rule for rule in (explanation.get("deciding_rule"), *(explanation.get("other_rules") or [])) if rule]

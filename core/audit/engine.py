@@ -34,8 +34,12 @@ def audit_mounts(devices: AuditDevices) -> Sequence[SystemMount]:
     """Return the audit system mounts. All three use `local/audit`, which holds the audit key and the device table."""
     return [
         SystemMount("sys/audit/", AuditEngine(devices), AUDIT_PREFIX),
-        SystemMount("sys/audit-hash/", Paths("audit-hash", _HASH.help, (_HASH,)), AUDIT_PREFIX),
-        SystemMount("sys/audit-verify/", Paths("audit-verify", _VERIFY.help, (_VERIFY,)), AUDIT_PREFIX),
+        SystemMount(
+            "sys/audit-hash/", Paths("audit-hash", _HASH.help, (_HASH,), sole_routes=("{device}",)), AUDIT_PREFIX
+        ),
+        SystemMount(
+            "sys/audit-verify/", Paths("audit-verify", _VERIFY.help, (_VERIFY,), sole_routes=("",)), AUDIT_PREFIX
+        ),
     ]
 
 
@@ -44,6 +48,7 @@ class AuditEngine:
 
     type = "audit"
     help = "The audit devices, which record every request."
+    sole_routes = ("", "{device}")
 
     def __init__(self, devices: AuditDevices) -> None:
         self._devices = devices

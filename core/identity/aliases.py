@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.identity import fields, listing
+from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import directory, mounts
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
@@ -95,6 +95,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["custom_metadata"] is not None:
         changes["custom_metadata"] = ctx.data["custom_metadata"]
     alias = msgspec.structs.replace(alias, **changes)
+    if existing is not None:
+        await effects.authorize_alias_write(ctx, effects.WRITE_ENTITY_ALIAS, existing.id)
     entity = await _put(ctx, entities, owner, alias, ctx.data["canonical_id"])
     return Response(data={"id": alias.id, "canonical_id": entity.id})
 

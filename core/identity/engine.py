@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Collection, Sequence
 
-from holdfast.core.identity import entities, fields, groups
+from holdfast.core.identity import effects, entities, fields, groups
 from holdfast.core.identity.aliases import alias_paths
 from holdfast.core.identity.context import directory, mounts
 from holdfast.core.identity.mfa.enforcements import EnforcementPaths
@@ -15,6 +15,7 @@ from holdfast.core.identity.oidc.settings import settings_paths
 from holdfast.core.identity.oidc.tokens import token_paths
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.effects import with_effects
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import InvalidArgument
 
@@ -34,13 +35,44 @@ class IdentityEngine:
 
     type = "identity"
     help = "The identity store: entities, groups and aliases, MFA, and the OIDC provider."
+    sole_routes = (
+        "entity-alias/id",
+        "entity-alias/id/{id}",
+        "group-alias/id",
+        "group-alias/id/{id}",
+        "mfa/login-enforcement",
+        "mfa/login-enforcement/{name}",
+        "mfa/method/totp",
+        "mfa/method/totp/admin-destroy",
+        "mfa/method/totp/admin-generate",
+        "mfa/method/totp/generate",
+        "mfa/method/totp/{id}",
+        "oidc/assignment",
+        "oidc/assignment/{name}",
+        "oidc/client",
+        "oidc/client/{name}",
+        "oidc/config",
+        "oidc/introspect",
+        "oidc/key",
+        "oidc/key/{name}",
+        "oidc/key/{name}/rotate",
+        "oidc/provider",
+        "oidc/provider/{name}",
+        "oidc/provider/{name}/authorize",
+        "oidc/provider/{name}/userinfo",
+        "oidc/role",
+        "oidc/role/{name}",
+        "oidc/scope",
+        "oidc/scope/{name}",
+        "oidc/token/{name}",
+    )
 
     def __init__(self, methods: Collection[str] = (), batch: BatchTokens | None = None) -> None:
         self._provider = ProviderPaths(batch)
         self._enforcements = EnforcementPaths(methods)
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             *entities.entity_paths(),
             *alias_paths(),
             *groups.group_paths(),
@@ -61,6 +93,7 @@ class IdentityEngine:
                 "Looks up a group by ID, name or alias.",
             ),
         )
+        return with_effects(paths, effects.EFFECTS)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report aliases from earlier releases that a login in another letter case would not find."""
@@ -87,9 +120,10 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
             entity = await store.entity_of_alias_id(value)
         case _:
             entity = await store.entity_of_alias(accessor, value)
-    return (
-        Response() if entity is None else Response(data=await entities.to_response(entity, store, await mounts(view)))
-    )
+    if entity is None:
+        return Response()
+    await effects.authorize(ctx, effects.READ_ENTITY, entity)
+    return Response(data=await entities.to_response(entity, store, await mounts(view)))
 
 
 async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
@@ -104,7 +138,10 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
             group = await store.group_of_alias_id(value)
         case _:
             group = await store.group_of_alias(accessor, value)
-    return Response() if group is None else await groups.to_response(group, store, await mounts(view))
+    if group is None:
+        return Response()
+    await effects.authorize(ctx, effects.READ_GROUP, group)
+    return await groups.to_response(group, store, await mounts(view))
 
 
 def _criterion(ctx: HandlerContext) -> tuple[str, str, str]:

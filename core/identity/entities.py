@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.identity import fields, listing
+from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import directory, mounts
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import groups_of
@@ -97,6 +97,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await _find(ctx, entities)
     if entity is None:
         raise NotFound("no such entity: see identity/entity/id")
+    await effects.authorize(ctx, effects.READ_ENTITY, entity)
     return Response(data=await to_response(entity, entities, await mounts(view)))
 
 
@@ -139,6 +140,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         changes["name"] = fields.checked_name(requested_name)
     changes |= {key: ctx.data[key] for key in _FIELDS if ctx.data[key] is not None}
     entity = msgspec.structs.replace(entity, **changes)
+    await effects.authorize_write(ctx, effects.WRITE_ENTITY, before, entity)
     await entities.put_entity(entity, before)
     return Response(
         data={"id": entity.id, "name": entity.name, "aliases": [alias.id for alias in entity.aliases] or None}
@@ -150,6 +152,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     # Do not follow merged IDs: deleting a merged entity must not delete the surviving one.
     entity = await entities.entity(ctx.fields["id"]) if "id" in ctx.fields else await _find(ctx, entities)
     if entity is not None:
+        await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
         entities.drop_entity(entity)
         await entities.move_mfa_secrets(entity.id)
     return Response()
@@ -162,6 +165,7 @@ async def _batch_delete(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("entity_ids is required: provide the IDs of the entities to delete", field="entity_ids")
     for id_ in entity_ids:
         if (entity := await entities.entity(id_)) is not None:
+            await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
             entities.drop_entity(entity)
             await entities.move_mfa_secrets(entity.id)
     return Response()
@@ -179,6 +183,9 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
     present = [entity for entity in others if entity is not None]
     if len(present) < len(others):
         raise InvalidArgument("one of the IDs does not belong to an entity", field="from_entity_ids")
+    await effects.authorize(ctx, effects.WRITE_ENTITY, into)
+    for entity in present:
+        await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
     await merge(
         entities,
         into=into,

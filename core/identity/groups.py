@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.identity import fields, listing
+from holdfast.core.identity import effects, fields, listing
 from holdfast.core.identity.context import directory, drop_later, mounts
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
@@ -94,6 +94,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     group = await _find(ctx, groups)
     if group is None:
         raise NotFound("no such group: see identity/group/id")
+    await effects.authorize(ctx, effects.READ_GROUP, group)
     return await to_response(group, groups, await mounts(view))
 
 
@@ -134,6 +135,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         changes["name"] = fields.checked_name(requested_name)
     changes |= {name: ctx.data[name] for name in ("metadata", "policies") if ctx.data[name] is not None}
     group = msgspec.structs.replace(group, **changes)
+    await effects.authorize_write(ctx, effects.WRITE_GROUP, before, group)
     await groups.put_group(group, before)
     if ctx.data["member_group_ids"] is not None:
         _require_internal(group, "member_group_ids")
@@ -184,6 +186,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     group = await _find(ctx, groups)
     if group is not None:
+        await effects.authorize(ctx, effects.DELETE_GROUP, group)
         await leave_all(groups, group)
         await groups.drop_group(group)
         if group.type is GroupType.EXTERNAL:  # logins may be adding members concurrently
@@ -243,6 +246,8 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     if target.type is not GroupType.EXTERNAL:
         raise InvalidArgument("an internal group cannot have an alias: create an external group", field="canonical_id")
     existing = None if owner is None else owner.alias
+    if existing is not None:
+        await effects.authorize_alias_write(ctx, effects.WRITE_GROUP_ALIAS, existing.id)
     if target.alias is not None and (existing is None or target.alias.id != existing.id):
         raise AlreadyExists("the group already has an alias: update or delete that alias first")
     alias = existing or Alias(

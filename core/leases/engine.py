@@ -14,6 +14,7 @@ from http import HTTPStatus
 import msgspec
 
 from holdfast.core.leases import expiration, revocation_jobs, store
+from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_effects
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
@@ -36,6 +37,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.names import PAGING, Limit, paced, scan, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -86,13 +88,18 @@ def lease_mounts(engines: Mapping[str, Engine], check_side_effects: Callable[[],
 def _legacy_mount(name: str, operation: OperationSpec) -> SystemMount:
     """Return the mount for one of Vault's legacy paths, such as `sys/renew`."""
     operations = {Operation.UPDATE: operation}
-    paths = Paths(name, operation.help, (_path("", operations), _path("{lease...}", operations)))
+    paths = Paths(
+        name,
+        operation.help,
+        with_effects((_path("", operations), _path("{lease...}", operations)), legacy_effects(name)),
+    )
     return SystemMount(f"sys/{name}/", paths, lambda _: LEASES_PREFIX)
 
 
 def _legacy_prefix_mount(name: str, operation: OperationSpec) -> SystemMount:
     path = _path("{prefix...}", {Operation.UPDATE: operation}, sudo=True)
-    return SystemMount(f"sys/{name}/", Paths(name, operation.help, (path,)), lambda _: LEASES_PREFIX)
+    paths = with_effects((path,), legacy_prefix_effects(name))
+    return SystemMount(f"sys/{name}/", Paths(name, operation.help, paths), lambda _: LEASES_PREFIX)
 
 
 class LeasesEngine:
@@ -100,6 +107,7 @@ class LeasesEngine:
 
     type = "leases"
     help = "Look up, renew and revoke the leases of dynamic secrets."
+    sole_routes = ("", "count", "lookup", "lookup/{prefix...}", "tidy")
 
     def __init__(self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> None:
         self._check_side_effects = check_side_effects
@@ -114,7 +122,7 @@ class LeasesEngine:
         )
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             _path("", {Operation.READ: OperationSpec(_list_all, "List the irrevocable leases.", _TYPE)}, sudo=True),
             _path("count", {Operation.READ: OperationSpec(_count, "Count leases by mount.", _TYPE)}),
             _path(
@@ -139,6 +147,7 @@ class LeasesEngine:
                 sudo=True,
             ),
         )
+        return with_effects(paths, EFFECTS)
 
     async def _renew(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
@@ -375,10 +384,18 @@ async def _find(ctx: HandlerContext, view: StorageView) -> LeaseEntry | None:
     lease_id = ctx.data["lease_id"] or ctx.fields.get("lease", "")
     if not lease_id:
         raise InvalidArgument("lease_id is required", field="lease_id")
+    lease_id = lease_id.strip("/")
+    if ctx.fields.get("lease", lease_id).strip("/") != lease_id:  # policies saw only the lease in the path
+        raise InvalidArgument("lease_id differs from the lease ID in the path: send only one", field="lease_id")
     try:
-        return await store.load(view, ctx.scope.path + lease_id.strip("/"))
+        entry = await store.load(view, ctx.scope.path + lease_id)
     except InvalidArgument:
         return None  # not a valid path, so not a lease ID
+    if entry is not None:
+        for declared in ctx.effects:
+            if declared.via.in_handler:
+                await ctx.authorize(declared.effect, {"lease": lease_id})
+    return entry
 
 
 async def _require(ctx: HandlerContext, view: StorageView) -> LeaseEntry:

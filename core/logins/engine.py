@@ -22,6 +22,7 @@ class LockedUsersEngine:
 
     type = "locked-users"
     help = "Users who are locked out after too many failed logins."
+    sole_routes = ("", "{mount_accessor}/unlock/{alias_identifier}")
 
     def paths(self) -> Sequence[PathSpec]:
         of_mount = {"mount_accessor": Text("List only the users of the auth method with this mount accessor.")}

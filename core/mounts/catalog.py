@@ -28,6 +28,7 @@ class CatalogEngine:
 
     type = "catalog"
     help = "The plug-in catalog of the node that serves the request."
+    sole_routes = ("", "{kind}", "{kind}/{name}")
 
     def __init__(self, entries: Sequence[dict[str, Any]]) -> None:
         self._entries = sorted(entries, key=lambda entry: (entry["type"], entry["name"]))

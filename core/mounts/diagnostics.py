@@ -27,6 +27,7 @@ class Diagnostics:
 
     type = "diagnostics"
     help = "Stored configuration that is invalid or risky."
+    sole_routes = ("",)
 
     def __init__(self, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]) -> None:
         self._mounted = mounted

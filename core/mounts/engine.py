@@ -41,6 +41,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
@@ -68,12 +69,35 @@ _WRITE: Mapping[str, Field] = {
 }
 _MOUNT = {"path": "Path of the mount. Append /tune for its settings."}
 
+_MOVE = (Via("update remount", in_handler=True),)
+_DISABLE = {
+    Kind.SECRET: Effect("mount.disable", "delete mounts/{path...}", _MOVE),
+    Kind.AUTH: Effect("auth_method.disable", "delete auth/{path...}", _MOVE),
+}
+_ENABLE = {
+    Kind.SECRET: Effect("mount.enable", "update mounts/{path...}", _MOVE),
+    Kind.AUTH: Effect("auth_method.enable", "update auth/{path...}", _MOVE),
+}
+_EFFECTS = (
+    *_DISABLE.values(),
+    *_ENABLE.values(),
+    *(
+        Effect(
+            f"auth_method.{verb}",
+            f"{operation} auth/{{path...}}",
+            (Via(f"{operation} mounts/{{path...}}", prefixes={"path": AUTH_PREFIX}),),
+        )
+        for operation, verb in (("read", "read"), ("update", "tune"))
+    ),
+)
+
 
 class MountsEngine:
     """Serves the mount paths of `sys/`. engines, methods: the available plug-ins, by type."""
 
     type = "system"
     help = "Enable, tune, move and disable secrets engines and auth methods."
+    sole_routes = ("auth", "mounts", "remount/status/{migration_id}")
 
     def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine] | None = None) -> None:
         self._plugins: Mapping[Kind, Mapping[str, Engine]] = {Kind.SECRET: engines, Kind.AUTH: methods or {}}
@@ -83,7 +107,7 @@ class MountsEngine:
             "from": Text("Current path of the mount.", required=True),
             "to": Text("New path of the mount.", required=True),
         }
-        return (
+        paths = (
             PathSpec(
                 "mounts", {Operation.READ: OperationSpec(_list, "List the mounts.")}, "The enabled secrets engines."
             ),
@@ -128,6 +152,7 @@ class MountsEngine:
                 captures={"migration_id": "Migration ID returned by sys/remount."},
             ),
         )
+        return with_effects(paths, _EFFECTS)
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         path, settings = _parse_target(ctx)
@@ -279,6 +304,9 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(
             'an auth method can be moved only within "auth/", and a secrets engine only outside it', field="to"
         )
+    old_name, new_name = (path.removeprefix(_BASE[mount.kind]).removesuffix("/") for path in (source, target))
+    await ctx.authorize(_DISABLE[mount.kind], {"path": old_name})
+    await ctx.authorize(_ENABLE[mount.kind], {"path": new_name}, parameters={"type": mount.type})
     _check_path_available(MountTable(mounts), target)
     _store_table(view, table, {**mounts, target: mount})
     return Response(data={"migration_id": mount.uuid})

@@ -45,6 +45,7 @@ class Introspection:
 
     type = "internal"
     help = "Path help, the OpenAPI document and mount information."
+    sole_routes = ("help/{path...}", "specs/openapi", "ui/mounts", "ui/mounts/{path...}")
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths. They receive the whole storage tree, because they read policies and the mount table."""

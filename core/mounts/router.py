@@ -47,11 +47,12 @@ class SystemMount:
 
 @dataclass(frozen=True)
 class Paths:
-    """A minimal engine that consists only of path declarations."""
+    """A minimal engine that consists only of path declarations. sole_routes: see `plugin/effects.py`."""
 
     type: str
     help: str
     specs: Sequence[PathSpec]
+    sole_routes: Sequence[str] = ()
 
     def paths(self) -> Sequence[PathSpec]:
         return self.specs

@@ -21,6 +21,7 @@ class ToolsEngine:
 
     type = "tools"
     help = "Generate random bytes and compute hashes."
+    sole_routes = ("hash", "hash/{name}", "random", "random/{count}", "random/{origin}/{count}")
 
     def paths(self) -> Sequence[PathSpec]:
         return TOOL_PATHS

@@ -83,6 +83,14 @@ class NamespacesEngine:
     help = "The child namespaces of the current namespace."
 
     type = "namespaces"
+    sole_routes = (
+        "",
+        "api-lock/lock",
+        "api-lock/lock/{path...}",
+        "api-lock/unlock",
+        "api-lock/unlock/{path...}",
+        "{path...}",
+    )
 
     def paths(self) -> Sequence[PathSpec]:
         listing = OperationSpec(

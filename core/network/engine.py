@@ -23,6 +23,7 @@ from holdfast.core.network.rules import (
 )
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.forms import Networks, PathPattern
 from holdfast.core.plugin.times import rfc3339
@@ -82,6 +83,7 @@ class NetworkEngine:
 
     type = "network-rules"
     help = "Network rules, which restrict paths to allowed CIDR blocks."
+    sole_routes = ("", "break-glass", "report", "rule/{name}")
 
     def __init__(self, guard: NetworkGuard, node_id: str, find_problem: FindProblem) -> None:
         self._find_problem = find_problem
@@ -89,7 +91,7 @@ class NetworkEngine:
         self._node_id = node_id
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             PathSpec(
                 "", {Operation.READ: OperationSpec(_list, "List the network rules.")}, "The network rules.", sudo=True
             ),
@@ -131,6 +133,14 @@ class NetworkEngine:
                 captures=_NAME,
                 sudo=True,
             ),
+        )
+        return with_effects(
+            paths,
+            [
+                Effect(
+                    "network_rule.write", "update rule/{name}", [Via("update rule/{name}/promote", Check.NOT_EXCLUDED)]
+                )
+            ],
         )
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:

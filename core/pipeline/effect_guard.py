@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -18,11 +19,11 @@ from holdfast.core.pipeline.call import Call
 from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
-from holdfast.core.policy.acl import AccessRequest, Decision, MergedRules, Reason
-from holdfast.core.policy.parameters import implied_denial
+from holdfast.core.policy.acl import AccessRequest, Decision, Reason
+from holdfast.core.policy.effects import decide_effect, declared_effects, describe_denial
 from holdfast.core.request import Operation, Request
 from holdfast.core.tokens import AuthenticatedToken
-from holdfast.proto.errors import NotFound, PermissionDenied
+from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
@@ -62,21 +63,20 @@ class EffectGuard:
         may still require MFA or approval, or None if the request has no effect of another route.
         """
         route, call = routed.route, routed.call
-        requests = [declared.request(operation, route.fields, routed.request.data) for declared in route.spec.effects]
-        effects = [effect for effect in requests if effect is not None]
+        effects = declared_effects(route.path_spec, route.spec.effects, operation, route.fields, routed.request.data)
         if not effects:
             return None
         assert call is not None, "a request without a cached decision has a call"
         decisions = []
         for effect in effects:
-            call.trail.note_effect(effect.effect.name, route.mount_path + effect.path)
+            call.trail.note_effect(effect.effect.name, effect.full_path(route.mount_path))
             resolvable = effect.operation is operation  # approvals are configured per operation
             decision = await self._decide(routed, effect, own, settled=resolvable and call.settled is not None)
             is_denied = decision is not None and not (
                 decision.allowed or (resolvable and decision.reason in RESOLVABLE)
             )
             detail = decision.detail if decision is not None and is_denied else ""
-            if denial := _describe(effect, detail) or await self._network_denial(routed, effect, report=True):
+            if denial := describe_denial(effect, detail) or await self._network_denial(routed, effect, report=True):
                 raise PermissionDenied(f"permission denied: {denial}")
             decisions += [] if decision is None else [decision]
         return decisions
@@ -84,19 +84,19 @@ class EffectGuard:
     async def denial(self, routed: RoutedRequest, effect: EffectRequest, *, audit: bool) -> str:
         """Return why an effect that a handler reports is denied, or "". Implements `HandlerContext.check_effect`."""
         route, request = routed.route, routed.request
-        path = route.mount_path + effect.path
-        if audit and routed.call is not None and effect.path != route.path:
+        path = effect.full_path(route.mount_path)
+        if audit and routed.call is not None and path != route.mount_path + route.path:
             routed.call.trail.note_effect(effect.effect.name, path)
         own = await self._policy.decide(routed.txn, routed.token, self._access(routed, route.path, request.operation))
         decision = await self._decide(routed, effect, own, settled=False)
         detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
-        return _describe(effect, detail) or await self._network_denial(routed, effect, report=audit)
+        return describe_denial(effect, detail) or await self._network_denial(routed, effect, report=audit)
 
     async def allows(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
         """Return whether the caller may send another request, without parameters, to the same mount or, if the path
         begins with "/", to the same namespace. Implements `HandlerContext.allows`."""
         if path.startswith("/"):
-            routed, path = routed._replace(route=msgspec.structs.replace(routed.route, mount_path="")), path[1:]
+            routed, path = _in_namespace(routed), path[1:]
         access = msgspec.structs.replace(self._access(routed, path, operation), wrap_s=None)
         if not (await self._policy.decide(routed.txn, routed.token, access)).allowed:
             return False
@@ -118,53 +118,34 @@ class EffectGuard:
         self, routed: RoutedRequest, effect: EffectRequest, own: Decision, *, settled: bool
     ) -> Decision | None:
         """Return the decision of the rule for the canonical route, or None if that rule does not apply."""
-        fields = await self._fields(routed, effect)
+        in_namespace = _in_namespace(routed)
+        path = effect.full_path(routed.route.mount_path)
+        found = await self._find(in_namespace, path, effect.operation) if effect.parameters or effect.implied else None
+        spec = None if found is None else found.spec.operations.get(effect.effect.operation)
         access = msgspec.structs.replace(
-            self._access(routed, effect.path, effect.operation),
-            data=effect.parameters,
-            fields=fields,
-            indirect=True,
+            self._access(in_namespace, path, effect.operation),
+            fields={} if spec is None else spec.fields,
             settled=settled,
         )
-        if effect.check is Check.GRANTED:
-            access = msgspec.structs.replace(access, wrap_s=None)  # this response is not what the rule wants wrapped
-        decision = await self._policy.decide(routed.txn, routed.token, access)
-        rule, implied = decision.deciding, effect.implied
-        if rule is not None and own.deciding is not None and rule.pattern == own.deciding.pattern:
-            # The request has met this rule's conditions, so only capabilities and parameters are left to check.
-            if effect.check is not Check.GRANTED:
-                decision, implied = Decision(Reason.ALLOWED, deciding=rule), {**effect.parameters, **implied}
-            elif effect.operation is routed.request.operation:
-                access = msgspec.structs.replace(access, settled=True)
-                decision = await self._policy.decide(routed.txn, routed.token, access)
-        elif effect.check is not Check.GRANTED and not _applies(effect, decision, own):
-            return None
-        if rule is not None and (detail := implied_denial(implied, rule.allowed, rule.denied, fields)):
-            return Decision(Reason.PARAMETER, detail=detail, deciding=rule)
-        return decision
+        decide = partial(self._policy.decide, routed.txn, routed.token)
+        return await decide_effect(decide, access, effect, own, routed.request.operation)
 
     async def _network_denial(self, routed: RoutedRequest, effect: EffectRequest, *, report: bool) -> str:
         call, route = routed.call, routed.route
         if call is None or not call.guarded:
             return ""
-        path, objects = route.mount_path + effect.path, self.object_paths(route, effect.captures.values())
+        path, objects = effect.full_path(route.mount_path), self.object_paths(route, effect.captures.values())
         if effect.check is Check.GRANTED:
             allowed = await self._network.allows(call, routed.txn, path, objects, report=report)
         else:
             allowed = await self._network.allows(call, routed.txn, None, [path, *objects], report=report)
         return "" if allowed else NETWORK_DENIAL
 
-    async def _fields(self, routed: RoutedRequest, effect: EffectRequest) -> Mapping[str, Field]:
-        """Return the parameter declarations of the canonical route."""
-        found = await self._find(routed, effect.path, effect.operation) if effect.parameters or effect.implied else None
-        spec = None if found is None else found.spec.operations.get(effect.effect.operation)
-        return {} if spec is None else spec.fields
-
     async def _find(self, routed: RoutedRequest, path: str, operation: Operation) -> MatchedPath | None:
         table = await mount_table(routed.txn, routed.scope)
         try:
             return self._router.find(table, routed.route.mount_path + path, operation, routed.scope)
-        except NotFound:
+        except (NotFound, InvalidArgument):
             return None
 
     def _access(self, routed: RoutedRequest, path: str, operation: Operation) -> AccessRequest:
@@ -174,26 +155,9 @@ class EffectGuard:
         return msgspec.structs.replace(access, data={})
 
 
-def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
-    """Return whether the rule for a canonical route restricts a request that another rule grants."""
-    if decision.deciding is None or _is_among(decision.deciding, own):
-        return False  # the rule also matches the request's path, where the granting rule overrides it
-    is_exception = own.deciding is not None and _is_among(own.deciding, decision)
-    if decision.reason is Reason.MISSING:
-        return is_exception and effect.operation is not Operation.LIST
-    return is_exception or effect.check is Check.UNRESTRICTED
-
-
-def _is_among(rule: MergedRules, decision: Decision) -> bool:
-    return any(matching.pattern == rule.pattern for matching in decision.considered)
-
-
-def _describe(effect: EffectRequest, detail: str) -> str:
-    """Explain a denial by a policy, without the object's name. Return "" if there is no denial."""
-    if not detail:
-        return ""
-    route = effect.effect.route.replace("...}", "}").replace("{", "<").replace("}", ">")
-    return f"this request has the effect {effect.effect.name}, which is checked as `{route}`, and there {detail}"
+def _in_namespace(routed: RoutedRequest) -> RoutedRequest:
+    """Return the request with a route whose paths are relative to the namespace instead of the mount."""
+    return routed._replace(route=msgspec.structs.replace(routed.route, mount_path=""))
 
 
 def access_request(

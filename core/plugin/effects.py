@@ -2,6 +2,9 @@
 
 An engine lists its effects and the routes that have them. Each effect has one canonical route, whose path is the path
 that policies and network rules name. `pipeline/effect_guard.py` applies their restrictions to the other routes.
+
+An engine's `sole_routes` attribute lists the path patterns whose remaining operations are the only route to their
+effect, and are therefore authorized by their own path alone. A test fails for a built-in route that is in neither list.
 """
 
 from __future__ import annotations
@@ -41,6 +44,9 @@ class Via:
     captures: the route has the effect only if these captures have one of these values.
     only_on: the route has the effect only when a write resolves to this operation, CREATE or UPDATE.
     renamed: for each parameter or capture of this route, the canonical route's parameter with the same meaning.
+    prefixes: the route has the effect only if these captures have these prefixes, which the canonical path omits.
+    fixed: captures of the canonical path that have a constant value on this route.
+    resets: the canonical route's parameter that this route resets. It is checked as if it were sent as null.
     """
 
     route: str
@@ -49,6 +55,14 @@ class Via:
     captures: Mapping[str, Collection[str]] = field(default_factory=dict)
     only_on: Operation | None = None
     renamed: Mapping[str, str] = field(default_factory=dict)
+    prefixes: Mapping[str, str] = field(default_factory=dict)
+    fixed: Mapping[str, str] = field(default_factory=dict)
+    resets: str = ""
+
+
+def vault_routes(*routes: str) -> tuple[Via, ...]:
+    """Describe routes that Vault offers besides the canonical route, and that policies may grant separately."""
+    return tuple(Via(route, Check.NOT_EXCLUDED) for route in routes)
 
 
 @dataclass(frozen=True, eq=False)
@@ -56,7 +70,7 @@ class Effect:
     """One thing that can be done to one kind of object.
 
     name: "object.verb", as the audit log shows it.
-    route: the canonical route, in the form of `Via.route`.
+    route: the canonical route, in the form of `Via.route`. A path that begins with "/" is relative to the namespace.
     also: the other routes. List the canonical route here too if it has the effect only for some requests.
     """
 
@@ -74,8 +88,10 @@ class Effect:
         return self.route.partition(" ")[2].replace("...}", "}").format_map(captures)
 
     def routes(self) -> Sequence[Via]:
-        """Return every route that has the effect."""
-        return self.also if any(via.route == self.route for via in self.also) else (Via(self.route), *self.also)
+        """Return every route of the mount that has the effect."""
+        if " /" in self.route or any(via.route == self.route for via in self.also):
+            return self.also
+        return (Via(self.route), *self.also)
 
 
 @dataclass(frozen=True)
@@ -100,6 +116,11 @@ class EffectRequest:
         """The canonical path, relative to the mount."""
         return self.effect.path(self.captures)
 
+    def full_path(self, mount_path: str) -> str:
+        """Return the canonical path, relative to the namespace."""
+        path = self.path
+        return path[1:] if " /" in self.effect.route else mount_path + path
+
 
 @dataclass(frozen=True)
 class RouteEffect:
@@ -117,10 +138,17 @@ class RouteEffect:
             return None
         if any(captures[name] not in values for name, values in via.captures.items()):
             return None
+        if any(not captures[name].startswith(prefix) for name, prefix in via.prefixes.items()):
+            return None
         parameters = {via.renamed.get(name, name): value for name, value in data.items()}
         parameters |= {via.renamed[name]: value for name, value in captures.items() if name in via.renamed}
+        parameters |= {via.resets: None} if via.resets else {}
         names = {name: value for name, value in captures.items() if f"{{{name}" in effect.route}
-        return EffectRequest(effect, effect.operation, via.check, names, parameters)
+        names |= {name: names[name].removeprefix(prefix) for name, prefix in via.prefixes.items()}
+        is_create = operation is Operation.CREATE and via.only_on is None and effect.operation is Operation.UPDATE
+        return EffectRequest(
+            effect, operation if is_create else effect.operation, via.check, {**names, **via.fixed}, parameters
+        )
 
 
 class CheckEffect(Protocol):

@@ -211,7 +211,12 @@ def approval_mounts() -> Sequence[SystemMount]:
     return [
         SystemMount(
             "sys/control-group/",
-            Paths("control-group", "Control groups: requests that require approval by other users.", paths),
+            Paths(
+                "control-group",
+                "Control groups: requests that require approval by other users.",
+                paths,
+                sole_routes=("authorize", "request"),
+            ),
             wrapping_prefix,
         )
     ]

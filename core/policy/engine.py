@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -12,9 +13,9 @@ from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.mounts.paths import split
-from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -31,9 +32,11 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.names import all_names
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
+from holdfast.core.policy.evaluation import evaluate
 from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.store import (
@@ -45,7 +48,7 @@ from holdfast.core.policy.store import (
 from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
 
 PATHS_MAX = 256
@@ -67,12 +70,24 @@ _TEXT: dict[str, Field] = {
 _BUILT_IN = (DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY)
 
 
-def policy_mounts(policies: StoredPolicies, batch: BatchTokens) -> Sequence[SystemMount]:
-    """Return the system mounts for managing and evaluating ACL policies."""
-    queries = _CapabilityQueries(policies, batch)
+_LEGACY_EFFECTS = (
+    Effect("policy.list", "list /sys/policies/acl", (Via("list "), Via("read "))),
+    *(
+        Effect(f"policy.{verb}", f"{operation} /sys/policies/acl/{{name}}", (Via(f"{operation} {{name}}"),))
+        for operation, verb in (("read", "read"), ("update", "write"), ("delete", "delete"))
+    ),
+)
+"""The effects of `sys/policy`, Vault's older name for `sys/policies/acl`."""
+
+FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
+
+
+def policy_mounts(policies: StoredPolicies, batch: BatchTokens, find: FindPath | None = None) -> Sequence[SystemMount]:
+    """Return the system mounts for managing and evaluating ACL policies. find: `Router.find`."""
+    queries = _CapabilityQueries(policies, batch, find)
     return [
         SystemMount("sys/policies/acl/", _Policies(policies), Scope.shared),
-        SystemMount("sys/policy/", _Policies(policies), Scope.shared),  # Vault's older name
+        SystemMount("sys/policy/", _Policies(policies, _LEGACY_EFFECTS), Scope.shared),
         *map(_single_path_mount, queries.paths()),
     ]
 
@@ -81,7 +96,7 @@ def _single_path_mount(spec: PathSpec) -> SystemMount:
     """Return a system mount for a single path. `spec.pattern` is its name below `sys/`."""
     help_ = spec.help or next(iter(spec.operations.values())).help
     path = PathSpec("", spec.operations, help_, sudo=spec.sudo, tree=True)  # reads policies and tokens
-    return SystemMount(f"sys/{spec.pattern}/", Paths(spec.pattern, help_, (path,)), policy_prefix)
+    return SystemMount(f"sys/{spec.pattern}/", Paths(spec.pattern, help_, (path,), sole_routes=("",)), policy_prefix)
 
 
 class _Policies:
@@ -89,14 +104,16 @@ class _Policies:
 
     type = "policy"
     help = "ACL policies, which define what tokens may do."
+    sole_routes = ("", "{name}")
 
-    def __init__(self, policies: StoredPolicies) -> None:
+    def __init__(self, policies: StoredPolicies, effects: Sequence[Effect] = ()) -> None:
         self._policies = policies
+        self._effects = effects
 
     def paths(self) -> Sequence[PathSpec]:
         listing = OperationSpec(_list, "List the policies.")
         writing = OperationSpec(self._write, "Create or update a policy.", _TEXT)
-        return (
+        paths = (
             PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the ACL policies."),
             PathSpec(
                 "{name}",
@@ -111,6 +128,7 @@ class _Policies:
                 exists=_exists,
             ),
         )
+        return with_effects(paths, self._effects)
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = policy_name(ctx.fields["name"].lower())
@@ -192,7 +210,8 @@ class _PolicyHolder:
 class _CapabilityQueries:
     """Evaluates policies for paths relative to the request's namespace. Its handlers receive the whole storage tree."""
 
-    def __init__(self, policies: StoredPolicies, batch: BatchTokens) -> None:
+    def __init__(self, policies: StoredPolicies, batch: BatchTokens, find: FindPath | None) -> None:
+        self._find = find
         self._policies = policies
         self._batch = batch
 
@@ -308,7 +327,20 @@ class _CapabilityQueries:
             acl = await self._policies.acl(_tree(view), ctx.scope, names)
         else:
             acl = await self._acl(view, holder)
-        return Response(data=summary | _explain(await self._policies.ask(acl, acl.decide, access), acl))
+        match = partial(self._match, await mount_table(_tree(view), ctx.scope), ctx.scope)
+        outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, access)
+        return Response(
+            data=summary
+            | _explain(outcome.decision, acl)
+            | {"deciding_path": outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
+        )
+
+    def _match(self, table: MountTable, scope: Scope, path: str, operation: Operation) -> MatchedPath | None:
+        """Return the route of a path, or None if this namespace has no such route."""
+        try:
+            return None if self._find is None else self._find(table, path, operation, scope)
+        except (InvalidArgument, NotFound, Unimplemented):
+            return None
 
     async def _acl(self, view: StorageView, holder: _PolicyHolder) -> Acl:
         subject = None if holder.identity is None else holder.identity.subject

@@ -130,6 +130,7 @@ class PasswordPolicies:
 
     type = "password-policy"
     help = "Password policies, which define how passwords are generated."
+    sole_routes = ("", "{name}", "{name}/generate")
 
     def paths(self) -> Sequence[PathSpec]:
         listing = OperationSpec(_list, "List the password policies.")

@@ -98,6 +98,7 @@ class QuotasEngine:
 
     type = "quotas"
     help = "Rate limit quotas and lease count quotas."
+    sole_routes = ("config", "lease-count", "lease-count/{name}", "rate-limit", "rate-limit/{name}")
 
     def __init__(self, count_active: Callable[[Scope, str], Awaitable[int]]) -> None:
         self._count_active = count_active

@@ -29,6 +29,7 @@ class CubbyholeEngine:
 
     type = "cubbyhole"
     help = "Private storage for the calling token, deleted when the token expires or is revoked."
+    sole_routes = ("{path...}",)
 
     def paths(self) -> Sequence[PathSpec]:
         return (

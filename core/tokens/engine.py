@@ -27,6 +27,7 @@ from holdfast.core.plugin import (
     TokenType,
 )
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.times import rfc3339
@@ -43,6 +44,15 @@ from holdfast.proto.errors import FailedPrecondition, NotFound, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
 # Renewing a login token checks with the auth method that its holder could still log in.
+
+_EFFECTS = (
+    Effect("token.create", "update create", (*vault_routes("update create-orphan"), Via("update access-key"))),
+    Effect("token.create_from_role", "update create/{role}", (Via("update access-key/{role}"),)),
+    Effect("token.look_up", "update lookup", vault_routes("update lookup-accessor")),
+    Effect("token.look_up_self", "read lookup-self", vault_routes("read lookup")),
+    Effect("token.renew", "update renew", vault_routes("update renew-accessor")),
+    Effect("token.revoke", "update revoke", vault_routes("update revoke-accessor", "update revoke-orphan")),
+)
 
 
 async def apply_auth_method_limits(
@@ -110,6 +120,7 @@ class TokenEngine:
 
     type = "token"
     help = "Create, look up, renew and revoke tokens."
+    sole_routes = ("accessors", "lookup-self", "renew-self", "revoke-self", "roles", "roles/{role}", "tidy")
 
     def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine] | None = None) -> None:
         self._batch = batch
@@ -136,7 +147,7 @@ class TokenEngine:
             in_turn=False,
         )
         self_lookup = OperationSpec(lookup_self, "Look up the calling token.")
-        return (
+        paths = (
             PathSpec("create", {Operation.UPDATE: create}, "Creates a child of the calling token.", tree=True),
             PathSpec(
                 "create-orphan",
@@ -222,6 +233,7 @@ class TokenEngine:
             ),
             *role_paths(),
         )
+        return with_effects(paths, _EFFECTS)
 
     async def _renew_self(self, ctx: HandlerContext, tree: StorageView) -> Response:
         view = token_scope.caller_store(ctx, tree)

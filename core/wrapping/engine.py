@@ -29,6 +29,7 @@ class WrappingEngine:
 
     type = "wrapping"
     help = "Response wrapping: store a response under a single-use token."
+    sole_routes = ("rewrap", "unwrap", "wrap")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

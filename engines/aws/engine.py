@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_url
@@ -102,12 +103,27 @@ _CREDS: Mapping[str, Field] = {
     "mfa_code": Text("The current code of the MFA device.", pattern=r"\d{6}", rule="6 digits"),
 }
 
+_EFFECTS = tuple(
+    Effect("role.generate_credentials", f"{operation} creds/{{name}}", vault_routes(f"{operation} sts/{{name}}"))
+    for operation in ("read", "update")
+)
+
 
 class AwsEngine:
     """The AWS secrets engine. All persistent state is in the storage view."""
 
     type = "aws"
     help = "Dynamic AWS credentials, compatible with Vault's AWS engine."
+    sole_routes = (
+        "config/lease",
+        "config/root",
+        "config/rotate-root",
+        "roles",
+        "roles/{name}",
+        "static-creds/{name}",
+        "static-roles",
+        "static-roles/{name}",
+    )
     period_s = 10
 
     def __init__(self, cloud: AwsClient | None = None) -> None:
@@ -127,7 +143,7 @@ class AwsEngine:
                 self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, in_turn=False
             ),
         }
-        return (
+        paths = (
             PathSpec(
                 "config/root",
                 {
@@ -167,6 +183,7 @@ class AwsEngine:
             ),
             *self._static.paths(),
         )
+        return with_effects(paths, _EFFECTS)
 
     # --- configuration
 

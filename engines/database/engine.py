@@ -182,6 +182,19 @@ class DatabaseEngine:
 
     type = "database"
     help = "Dynamic database credentials, compatible with Vault's database engine."
+    sole_routes = (
+        "config",
+        "config/{name}",
+        "creds/{name}",
+        "reset/{name}",
+        "roles",
+        "roles/{name}",
+        "rotate-role/{name}",
+        "rotate-root/{name}",
+        "static-creds/{name}",
+        "static-roles",
+        "static-roles/{name}",
+    )
     period_s = 10
     work_folders = (DUE,)
 

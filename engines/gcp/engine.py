@@ -25,6 +25,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.due_index import do_first_due
@@ -76,12 +77,40 @@ _IMPERSONATED: Mapping[str, Field] = {
 
 _IMPERSONATED_ACCOUNTS = Folder(IMPERSONATED, Impersonated, "account", "The name of the impersonated account.")
 
+_EFFECTS = (
+    *(  # `token/NAME` and `key/NAME` are Vault's deprecated paths
+        Effect(
+            f"roleset.generate_{secret}",
+            f"{operation} roleset/{{name}}/{secret}",
+            (Via(f"{operation} {secret}/{{name}}"),),
+        )
+        for secret in ("token", "key")
+        for operation in ("read", "update")
+    ),
+    Effect("roleset.rotate_key", "update roleset/{name}/rotate-key", vault_routes("update roleset/{name}/rotate")),
+    *(
+        Effect(f"{kind.replace('-', '_')}.list", f"list {kind}s", vault_routes(f"list {kind}"))
+        for kind in ("roleset", "static-account", "impersonated-account")
+    ),
+)
+
 
 class GcpEngine:
     """The GCP secrets engine. All persistent state is in the storage view. `make_key` generates a private key."""
 
     type = "gcp"
     help = "Dynamic Google Cloud service account keys and access tokens, compatible with Vault's GCP engine."
+    sole_routes = (
+        "config",
+        "config/rotate-root",
+        "impersonated-account/{name}",
+        "impersonated-account/{name}/token",
+        "roleset/{name}",
+        "static-account/{name}",
+        "static-account/{name}/key",
+        "static-account/{name}/rotate-key",
+        "static-account/{name}/token",
+    )
     period_s = 10
 
     def __init__(self, google: GoogleClient | None = None, make_key: Callable[[], str] = new_key) -> None:
@@ -96,7 +125,7 @@ class GcpEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         token = OperationSpec(self.impersonated_token, "Generate an access token.", writes=True, in_turn=False)
-        return (
+        paths = (
             PathSpec(
                 "config",
                 {
@@ -133,6 +162,7 @@ class GcpEngine:
                 captures=_IMPERSONATED_ACCOUNTS.captures,
             ),
         )
+        return with_effects(paths, _EFFECTS)
 
     # --- configuration
 

@@ -130,6 +130,7 @@ class KubernetesEngine:
 
     type = "kubernetes"
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
+    sole_routes = ("check", "config", "creds/{name}", "roles", "roles/{name}")
 
     def __init__(self, cluster: KubernetesClient | None = None) -> None:
         self._cluster = cluster or KubernetesClient()

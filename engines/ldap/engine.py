@@ -116,6 +116,21 @@ class LdapEngine:
 
     type = "ldap"
     help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
+    sole_routes = (
+        "config",
+        "creds/{name...}",
+        "library",
+        "library/manage/{name}/check-in",
+        "library/{name}",
+        "library/{name}/check-in",
+        "library/{name}/check-out",
+        "library/{name}/status",
+        "role/{name...}",
+        "rotate-role/{name...}",
+        "rotate-root",
+        "static-cred/{name...}",
+        "static-role/{name...}",
+    )
     period_s = 10
     work_folders = (DUE,)
 

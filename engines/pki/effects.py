@@ -1,8 +1,12 @@
-"""The effects of a PKI mount that several routes have: signing, and generating CA keys."""
+"""The effects of a PKI mount that several routes have."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.effects import Check, Effect, Via
+from holdfast.engines.pki.records import Index
 
 
 def _vault_routes(*patterns: str) -> tuple[Via, ...]:
@@ -24,7 +28,26 @@ ISSUE = Effect(
 RENEW = Effect("certificate.create_version", "update managed/certificates/{name}")
 PURGE = Effect("certificate.purge", "delete managed/deleted/{name}")
 
+
+def _by_reference(name: str, route: str, *others: str) -> Effect:
+    """Describe an effect on an issuer or key, which has up to three paths: its ID, its name and "default"."""
+    return Effect(name, route, [Via(one, Check.NOT_EXCLUDED, in_handler=True) for one in (route, *others)])
+
+
+UPDATE_ISSUER = _by_reference("issuer.update", "update issuer/{issuer}")
+PATCH_ISSUER = _by_reference("issuer.patch", "patch issuer/{issuer}")
+REVOKE_ISSUER = _by_reference("issuer.revoke", "update issuer/{issuer}/revoke")
+DELETE_ISSUER = _by_reference("issuer.delete", "delete issuer/{issuer}", "delete root")
+RENAME_KEY = _by_reference("issuer_key.rename", "update key/{key}")
+DELETE_KEY = _by_reference("issuer_key.delete", "delete key/{key}", "delete root")
+
 EFFECTS = (
+    UPDATE_ISSUER,
+    PATCH_ISSUER,
+    REVOKE_ISSUER,
+    DELETE_ISSUER,
+    RENAME_KEY,
+    DELETE_KEY,
     ISSUE,
     RENEW,
     PURGE,
@@ -45,6 +68,30 @@ EFFECTS = (
     Effect(
         "issuer.generate_intermediate",
         "update intermediate/generate/{kind}",
-        _vault_routes("issuers/generate/intermediate/{kind}"),
+        (
+            *_vault_routes("issuers/generate/intermediate/{kind}"),
+            Via("update intermediate/cross-sign", Check.NOT_EXCLUDED, fixed={"kind": "existing"}),
+        ),
     ),
+    Effect("issuer.import", "update config/ca", _vault_routes("issuers/import/bundle", "issuers/import/cert")),
+    Effect("issuer.set_default", "update config/issuers", _vault_routes("root/replace")),
+    Effect("certificate.revoke", "update revoke", _vault_routes("revoke-with-key")),
 )
+
+
+async def authorize_issuer(ctx: HandlerContext, effect: Effect, index: Index, issuer_id: str) -> None:
+    """Raise PermissionDenied if a rule on any reference to the issuer restricts the effect."""
+    references = (issuer_id, index.issuers[issuer_id].name, "default" if issuer_id == index.issuer else "")
+    await _authorize(ctx, effect, "issuer", references)
+
+
+async def authorize_key(ctx: HandlerContext, effect: Effect, index: Index, key_id: str) -> None:
+    """Raise PermissionDenied if a rule on any reference to the key restricts the effect."""
+    await _authorize(ctx, effect, "key", (key_id, index.keys[key_id].name, "default" if key_id == index.key else ""))
+
+
+async def _authorize(ctx: HandlerContext, effect: Effect, capture: str, references: Sequence[str]) -> None:
+    parameters = {name: value for name, value in ctx.data.items() if value is not None and value != ""}
+    for reference in references:
+        if reference and reference != ctx.fields.get(capture):  # admission has checked the request's own path
+            await ctx.authorize(effect, {capture: reference}, parameters=parameters)

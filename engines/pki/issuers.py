@@ -11,9 +11,19 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin import Boolean, FeatureLevel, Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    Boolean,
+    FeatureLevel,
+    Field,
+    HandlerContext,
+    Operation,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
+from holdfast.engines.pki import effects, keys, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.issuance import URLS
 from holdfast.engines.pki.records import ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
 from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
@@ -178,6 +188,8 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Update only the issuer settings that the request contains."""
     issuer_id, issuer = await issuer_from_path(ctx, view)
     data, index = ctx.data, await records.load_index(view)
+    effect = effects.PATCH_ISSUER if ctx.operation is Operation.PATCH else effects.UPDATE_ISSUER
+    await effects.authorize_issuer(ctx, effect, index, issuer_id)
     if data["issuer_name"] is not None and data["issuer_name"] != index.issuers[issuer_id].name:
         _check_name(data["issuer_name"], index.issuers, "issuer_name")
         entry = msgspec.structs.replace(index.issuers[issuer_id], name=data["issuer_name"])
@@ -229,6 +241,7 @@ async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     issuer_id = records.resolve(index.issuers, ctx.fields["issuer"], index.issuer)
     if not issuer_id:
         return Response()
+    await effects.authorize_issuer(ctx, effects.DELETE_ISSUER, index, issuer_id)
     view.delete(f"issuers/{issuer_id}")
     remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id != issuer_id}
     was_default = index.issuer == issuer_id
@@ -238,12 +251,14 @@ async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(warnings=(warning,) if was_default and remaining else ())
 
 
-async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:
     """Permanently delete all issuers and keys."""
     index = await records.load_index(view)
     for id_ in index.issuers:
+        await effects.authorize_issuer(ctx, effects.DELETE_ISSUER, index, id_)
         view.delete(f"issuers/{id_}")
     for id_ in index.keys:
+        await effects.authorize_key(ctx, effects.DELETE_KEY, index, id_)
         view.delete(f"keys/{id_}")
     _update_index(view, index, issuers={}, keys={}, issuer="", key="")
     return Response(
@@ -260,6 +275,7 @@ async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
 async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
     index = await records.load_index(view)
     key_id = _require_id(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
+    await effects.authorize_key(ctx, effects.RENAME_KEY, index, key_id)
     if ctx.data["key_name"] != index.keys[key_id].name:
         _check_name(ctx.data["key_name"], index.keys, "key_name")
         entry = msgspec.structs.replace(index.keys[key_id], name=ctx.data["key_name"])
@@ -283,6 +299,7 @@ async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:
     key_id = records.resolve(index.keys, ctx.fields["key"], index.key)
     if not key_id:
         return Response()
+    await effects.authorize_key(ctx, effects.DELETE_KEY, index, key_id)
     if any(entry.key_id == key_id for entry in index.issuers.values()):
         raise FailedPrecondition("an issuer signs with this key: delete the issuer first")
     view.delete(f"keys/{key_id}")

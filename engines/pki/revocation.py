@@ -24,6 +24,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, keys, records
 from holdfast.engines.pki import x509_builder as certificates
+from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
 from holdfast.engines.pki.records import Certificate, Issuer, Record
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -99,6 +100,7 @@ async def _revoke_and_respond(ctx: HandlerContext, view: StorageView, serial: in
 async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke an issuer, so that it issues no more certificates. If its parent is in this mount, add it to that CRL."""
     issuer_id, issuer = await records.resolve_issuer(view, ctx.fields["issuer"])
+    await authorize_issuer(ctx, REVOKE_ISSUER, await records.load_index(view), issuer_id)
     if not issuer.revoked:
         now = int(ctx.now.timestamp())
         records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, revoked=now))

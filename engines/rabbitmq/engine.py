@@ -113,6 +113,7 @@ class RabbitmqEngine:
 
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
+    sole_routes = ("config/connection", "config/lease", "creds/{name}", "roles", "roles/{name}")
 
     def __init__(self, broker: RabbitmqClient | None = None) -> None:
         self._broker = broker or RabbitmqClient()

@@ -27,6 +27,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.leasing import LeaseContext
@@ -122,9 +123,10 @@ class SshEngine:
 
     type = "ssh"
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
+    sole_routes = ("config/ca", "creds/{role}", "lookup", "roles", "roles/{role}")
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             PathSpec(
                 "config/ca",
                 {
@@ -196,6 +198,7 @@ class SshEngine:
                 "Finds the roles that generate one-time passwords for a server.",
             ),
         )
+        return with_effects(paths, [Effect("role.sign", "update sign/{role}", vault_routes("update issue/{role}"))])
 
     revokes_in_view = True
 

@@ -71,6 +71,7 @@ class TotpEngine:
 
     type = "totp"
     help = "Time-based one-time passwords (TOTP): generates codes for other services, or validates codes for your own."
+    sole_routes = ("code/{name}", "keys", "keys/{name}")
 
     def paths(self) -> Sequence[PathSpec]:
         return (

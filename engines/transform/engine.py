@@ -20,6 +20,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import first_due
@@ -109,16 +110,40 @@ _ANY: Mapping[str, Field] = {
     **{name: member for members in _PARAMETERS.values() for name, member in members.items()},
 }
 
+_EFFECTS = (
+    Effect("value.decode", "update decode/{role}", vault_routes("update decode/{role}/{decode_format}")),
+    Effect("transformation.list", "list transformation", vault_routes("list transformations")),
+    Effect(
+        "transformation.write",
+        "update transformation/{name...}",
+        vault_routes(*(f"update transformations/{kind}/{{name}}" for kind in KINDS)),
+    ),
+)
+
 
 class TransformEngine:
     """The transform secrets engine. All state is in the storage view."""
 
     type = "transform"
     help = "Format-preserving encryption, masking and tokenization."
+    sole_routes = (
+        "alphabet",
+        "alphabet/{name...}",
+        "encode/{role}",
+        "metadata/{role}",
+        "role",
+        "role/{name...}",
+        "template",
+        "template/{name...}",
+        "tokenized/{role}",
+        "tokens/{role}",
+        "transformation/{name...}",
+        "validate/{role}",
+    )
     period_s = 60.0
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        paths = (
             *_folder("role", "A role: the transformations that a client may use.", _write_role, _ROLE),
             *_folder(
                 "alphabet",
@@ -172,6 +197,7 @@ class TransformEngine:
                 ),
             ),
         )
+        return with_effects(paths, _EFFECTS)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete a batch of tokens that have expired or whose transformation was deleted."""

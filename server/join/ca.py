@@ -37,6 +37,7 @@ class CaPaths:
 
     type = "cluster-ca"
     help = "The CA that signs the certificates of nodes that join with a join token."
+    sole_routes = ("",)
 
     def __init__(self, environment: JoinEnvironment) -> None:
         self._environment = environment

@@ -67,6 +67,7 @@ class _Tokens:
 
     type = "join-token"
     help = "Join tokens for new nodes."
+    sole_routes = ("", "{id}")
 
     def __init__(self, environment: JoinEnvironment) -> None:
         self._environment = environment
@@ -161,6 +162,7 @@ class _Nodes:
 
     type = "join-node"
     help = "The nodes that were admitted to the cluster."
+    sole_routes = ("", "{node_id}")
 
     def __init__(self, environment: JoinEnvironment) -> None:
         self._environment = environment
@@ -227,6 +229,7 @@ class _Join:
 
     type = "join"
     help = "Admits a node that has a join token to the cluster."
+    sole_routes = ("",)
 
     def __init__(self, environment: JoinEnvironment) -> None:
         self._environment = environment

@@ -28,9 +28,11 @@ class _Body:
         yield self._content
 
 
-async def boto3_client(node: CoreNode, places: AwsConfig | None = None) -> Callable[..., Awaitable[dict[str, Any]]]:
-    """Calls operations by their names in boto3, as somebody who may do everything."""
-    made = await node.ask("update", "auth/token/access-key", {"policies": ["root"]})
+async def boto3_client(
+    node: CoreNode, places: AwsConfig | None = None, policy: str = "root"
+) -> Callable[..., Awaitable[dict[str, Any]]]:
+    """Calls operations by their names in boto3, with an access key that has the policy."""
+    made = await node.ask("update", "auth/token/access-key", {"policies": [policy]})
     interceptor = Interceptor(meter=Meter(), runtime=node.runtime)
     places = places or AwsConfig()
     gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, places, node.runtime.now)

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import io
 import json
 import logging
@@ -229,7 +230,11 @@ class Conformance:
         used = set()
         for sample in self._samples:
             spec, declared, _ = self._trial.match(engine, sample)
-            used |= {f"{operation} {spec.pattern}" for operation, item in spec.operations.items() if item is declared}
+            used |= {  # operations that share a declaration differ only in their effects
+                f"{operation} {spec.pattern}"
+                for operation, item in spec.operations.items()
+                if dataclasses.replace(item, effects=declared.effects) == declared
+            }
         missing = {where for where, _ in _operations(engine)} - used - self._unused
         _raise([f"{where}: no sample uses it" for where in sorted(missing)])
 

@@ -1,6 +1,7 @@
 """A restriction on an effect holds on every route that has the effect.
 
-Gateways only translate to these routes, so the same holds in every protocol.
+This covers KV, transit and PKI. See `test_core_effects_all_mounts.py` for the other mounts, and
+`tests/unit/gateways/test_gateways_effects.py` for the protocols.
 """
 
 from __future__ import annotations
@@ -8,10 +9,8 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,23 +19,20 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support import declared
 from support.core_node import CoreNode
 from support.examples import examples
 
 from holdfast.core.plugin import Operation, PathSpec
-from holdfast.core.plugin.effects import Check, Effect, Via, route_name, with_effects
+from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.kv.effects import AWS_ACTIONS
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import HoldfastError, PermissionDenied
-from holdfast.server.plugins import load
 
 ENGINES = {"secret": KvEngine(), "transit": TransitEngine(), "pki": PkiEngine()}
 ALL = '["create", "read", "update", "patch", "delete", "list", "sudo"]'
 CLIENT, OTHER_NETWORK = "10.0.0.1:4000", "192.0.2.0/24"
-WITHOUT_EFFECTS = Path(__file__).with_name("routes_without_effects.txt")
 
 
 def _base64(value: bytes) -> str:
@@ -74,6 +70,7 @@ _CAPTURES = {
     "algorithm": "sha2-256",
     "what": "encryption-key",
     "issuer": "default",
+    "key": "default",
     "kind": "internal",
     "count": "8",
     "origin": "platform",
@@ -95,7 +92,7 @@ class Way:
     def captures(self) -> dict[str, str]:
         is_new = self.via.only_on is Operation.CREATE or self.effect.name in ("key.import", "key.restore")
         chosen = {name: next(iter(values)) for name, values in self.via.captures.items()}
-        return {**_CAPTURES, **({"name": "new"} if is_new else {}), **chosen}
+        return {**_CAPTURES, **({"name": "new"} if is_new else {}), **chosen, **self.via.fixed}
 
     def path(self) -> str:
         return f"{self.mount}/{Effect('', self.via.route).path(self.captures())}"
@@ -113,7 +110,8 @@ def _ways() -> Iterator[Way]:
 
 
 WAYS = list(_ways())
-SECOND_WAYS = [way for way in WAYS if way.path() != way.canonical_path()]
+SECOND_WAYS = [way for way in WAYS if way.path() != way.canonical_path() and way.via.route != "delete root"]
+"""`delete root` requires sudo and names objects by generated IDs; `test_core_effects_all_mounts.py` covers it."""
 
 
 class World:
@@ -271,30 +269,6 @@ async def test_a_resource_policy_denies_an_effect_on_every_route(way: Way) -> No
     assert await world.is_denied(way, token, data)
     await world.root("secret/resource-policy/obj", operation="delete")
     assert not await world.is_denied(way, token, data)
-
-
-async def undeclared_routes() -> set[str]:
-    """Return the routes of the built-in engines, auth methods and system mounts that declare no effects."""
-    system = await declared.mounted(await declared.product(declared.Recorder()), "")
-    owners = [(mount.path, mount.specs) for mount in system if mount.kind == "system"]
-    owners += [(f"{plugin.kind}:{plugin.type}/", plugin.engine.paths()) for plugin in load(())]
-    return {
-        route_name(operation, owner + re.sub(r"\{\w+", "{", spec.pattern))
-        for owner, specs in owners
-        for spec in specs
-        for operation, declaration in spec.operations.items()
-        if not declaration.effects
-    }
-
-
-async def test_a_new_route_declares_its_effects() -> None:
-    known = {
-        f"{operation} {pattern}"
-        for pattern, *operations in map(str.split, WITHOUT_EFFECTS.read_text().splitlines()[1:])
-        for operation in operations
-    }
-    new = sorted(await undeclared_routes() - known)
-    assert not new, "declare the effects of these routes with `with_effects` (core/plugin/effects.py)"
 
 
 def test_an_effect_cannot_name_a_route_that_does_not_exist() -> None:

@@ -1,0 +1,79 @@
+"""The effects of `identity/`. An entity or group has two canonical paths, by ID and by name, and both restrict it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from holdfast.core.identity.records import Entity, Group
+from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin.effects import Effect, Via, vault_routes
+
+
+def _by_id_and_name(kind: str, verb: str, operation: str, *others: str) -> Sequence[Effect]:
+    """Describe one effect under both canonical routes. others: the routes whose parameters name the object."""
+    routes = [f"{operation} {kind}/{key}/{{{key}}}" for key in ("id", "name")]
+    also = [Via(route, in_handler=True) for route in (*routes, *others)]
+    return [Effect(f"{kind}.{verb}", route, also) for route in routes]
+
+
+READ_ENTITY = _by_id_and_name("entity", "read", "read", "update lookup/entity")
+WRITE_ENTITY = _by_id_and_name("entity", "write", "update", "update entity", "update entity/merge")
+DELETE_ENTITY = _by_id_and_name("entity", "delete", "delete", "update entity/batch-delete", "update entity/merge")
+READ_GROUP = _by_id_and_name("group", "read", "read", "update lookup/group")
+WRITE_GROUP = _by_id_and_name("group", "write", "update", "update group")
+DELETE_GROUP = _by_id_and_name("group", "delete", "delete")
+WRITE_ENTITY_ALIAS, WRITE_GROUP_ALIAS = (
+    Effect(f"{kind}_alias.write", f"update {kind}-alias/id/{{id}}", (Via(f"update {kind}-alias", in_handler=True),))
+    for kind in ("entity", "group")
+)
+
+EFFECTS = (
+    *READ_ENTITY,
+    *WRITE_ENTITY,
+    *DELETE_ENTITY,
+    *READ_GROUP,
+    *WRITE_GROUP,
+    *DELETE_GROUP,
+    WRITE_ENTITY_ALIAS,
+    WRITE_GROUP_ALIAS,
+    Effect("entity.list", "list entity/name", vault_routes("list entity/id")),
+    Effect("group.list", "list group/name", vault_routes("list group/id")),
+    Effect("mfa_method.list", "list mfa/method/totp", vault_routes("list mfa/method")),
+    Effect("mfa_method.read", "read mfa/method/totp/{id}", vault_routes("read mfa/method/{id}")),
+)
+
+
+async def authorize(ctx: HandlerContext, effects: Sequence[Effect], target: Entity | Group) -> None:
+    """Raise PermissionDenied if a rule on the object's ID or name restricts the effect."""
+    await _authorize(ctx, effects, {"id": target.id, "name": target.name}, {})
+
+
+async def authorize_write(
+    ctx: HandlerContext, effects: Sequence[Effect], before: Entity | Group | None, after: Entity | Group
+) -> None:
+    """Like `authorize`, with the request's parameters. A rename is checked under the old and the new name."""
+    parameters = _parameters(ctx)
+    if before is None or before.name == after.name:
+        parameters.pop("name", None)  # it only identifies the object
+    else:
+        await _authorize(ctx, effects, {"id": before.id, "name": before.name}, parameters)
+    await _authorize(ctx, effects, {"id": after.id, "name": after.name}, parameters)
+
+
+async def authorize_alias_write(ctx: HandlerContext, effect: Effect, alias_id: str) -> None:
+    """Raise PermissionDenied if a rule on the alias's ID restricts the request."""
+    await _authorize(ctx, (effect,), {"id": alias_id}, _parameters(ctx))
+
+
+async def _authorize(
+    ctx: HandlerContext, effects: Sequence[Effect], names: dict[str, str], parameters: dict[str, Any]
+) -> None:
+    for effect in effects:
+        if effect.path(names) != ctx.path:  # admission has checked the request's own path
+            await ctx.authorize(effect, names, parameters=parameters)
+
+
+def _parameters(ctx: HandlerContext) -> dict[str, Any]:
+    """Return the parameters that the request sets."""
+    return {name: value for name, value in ctx.data.items() if name != "id" and value is not None and value != ""}

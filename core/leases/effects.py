@@ -1,0 +1,56 @@
+"""The effects of `sys/leases`, and of Vault's legacy paths such as `sys/revoke`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes
+
+_AS_PARAMETER = {"lease": "lease_id"}
+
+
+def _by_id(verb: str) -> Effect:
+    """Describe the effect on a lease whose ID is in the path. On the path without an ID, the handler checks it."""
+    return Effect(
+        f"lease.{verb}", f"update {verb}/{{lease...}}", (Via(f"update {verb}", Check.NOT_EXCLUDED, in_handler=True),)
+    )
+
+
+def _legacy_by_id(verb: str) -> Effect:
+    routes = (Via("update {lease...}"), Via("update ", Check.NOT_EXCLUDED, in_handler=True))
+    return Effect(f"lease.{verb}", f"update /sys/leases/{verb}/{{lease...}}", routes)
+
+
+_BY_ID = {verb: _by_id(verb) for verb in ("renew", "revoke")}
+
+EFFECTS = (
+    *_BY_ID.values(),
+    *(
+        Effect(
+            f"lease.{verb}",
+            f"update {verb}",
+            (Via(f"update {verb}/{{lease...}}", Check.NOT_EXCLUDED, renamed=_AS_PARAMETER),),
+        )
+        for verb in _BY_ID
+    ),
+    Effect("lease.revoke_prefix", "update revoke-prefix/{prefix...}", vault_routes("update revoke-force/{prefix...}")),
+)
+
+
+def legacy_effects(verb: str) -> Sequence[Effect]:
+    """Return the effects of `sys/renew` or `sys/revoke`."""
+    routes = (Via("update "), Via("update {lease...}", Check.NOT_EXCLUDED, renamed=_AS_PARAMETER))
+    return _legacy_by_id(verb), Effect(f"lease.{verb}", f"update /sys/leases/{verb}", routes)
+
+
+def legacy_prefix_effects(name: str) -> Sequence[Effect]:
+    """Return the effects of `sys/revoke-prefix` or `sys/revoke-force`."""
+    checks = {"revoke-prefix": Check.NOT_EXCLUDED, name: Check.UNRESTRICTED}
+    return [
+        Effect(
+            f"lease.{canonical.replace('-', '_')}",
+            f"update /sys/leases/{canonical}/{{prefix...}}",
+            (Via("update {prefix...}", check),),
+        )
+        for canonical, check in checks.items()
+    ]

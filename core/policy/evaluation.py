@@ -1,0 +1,72 @@
+"""Evaluates policies for a hypothetical request, with the checks that admission applies before a handler runs."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Awaitable, Callable
+from typing import NamedTuple
+
+import msgspec
+
+from holdfast.core.mounts.router import MatchedPath
+from holdfast.core.plugin import OperationSpec
+from holdfast.core.policy.acl import AccessRequest, Decision
+from holdfast.core.policy.effects import decide_effect, declared_effects, describe_denial
+from holdfast.core.request import Operation
+
+
+class Outcome(NamedTuple):
+    """The result of an evaluation.
+
+    path: the path whose rule decided, which is a canonical path if an effect is denied.
+    not_evaluated: the effects that only the handler can check, each with its canonical route.
+    """
+
+    decision: Decision
+    path: str
+    not_evaluated: tuple[str, ...] = ()
+
+
+async def evaluate(
+    decide: Callable[[AccessRequest], Awaitable[Decision]],
+    match: Callable[[str, Operation], MatchedPath | None],
+    access: AccessRequest,
+) -> Outcome:
+    """Return the first denial of a request, or else the decision for its own path. match: finds a path's route."""
+    operation = access.operation
+    found = match(access.path, operation)
+    spec = _operation_spec(found, operation)
+    if found is None or spec is None:
+        return Outcome(await decide(access), access.path)
+    access = msgspec.structs.replace(access, fields=spec.fields, sudo=found.spec.sudo)
+    own = await decide(access)
+    if not own.allowed:
+        return Outcome(own, access.path)
+    if found.spec.caseless:
+        lower = found.mount_path + access.path.removeprefix(found.mount_path).lower()
+        if not (decision := await decide(msgspec.structs.replace(access, path=lower))).allowed:
+            return Outcome(decision, lower)
+    for effect in declared_effects(found.spec, spec.effects, operation, found.fields, access.data):
+        path = effect.full_path(found.mount_path)
+        path = path.removesuffix("/") + "/" if effect.operation is Operation.LIST else path
+        canonical = _operation_spec(match(path, effect.operation), effect.operation)
+        query = msgspec.structs.replace(
+            access, path=path, operation=effect.operation, sudo=False, fields=canonical.fields if canonical else {}
+        )
+        result = await decide_effect(decide, query, effect, own, operation)
+        if result is not None and not result.allowed:
+            return Outcome(dataclasses.replace(result, detail=describe_denial(effect, result.detail)), path)
+    pending = tuple(
+        f"{declared.effect.name} ({declared.effect.route})" for declared in spec.effects if declared.via.in_handler
+    )
+    if pending:
+        detail = "the deciding rule allows it, but a rule on a route in effects_not_evaluated can still deny it"
+        own = dataclasses.replace(own, detail=detail)
+    return Outcome(own, access.path, pending)
+
+
+def _operation_spec(found: MatchedPath | None, operation: Operation) -> OperationSpec | None:
+    if found is None:
+        return None
+    operations = found.spec.operations
+    return operations.get(operation) or (operations.get(Operation.UPDATE) if operation is Operation.CREATE else None)
