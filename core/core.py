@@ -94,7 +94,7 @@ from holdfast.proto.errors import (
     Unavailable,
 )
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.cache import RecordCache
+from holdfast.storage.cache import BUDGET_BYTES, RecordCache
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -128,6 +128,7 @@ class Core:
     check_disk_space: raises NoSpace when secrets engines must not store more data.
     waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
     longest_ttl_s: the system's maximum TTL.
+    cache_bytes: the memory budget of the cache.
     """
 
     def __init__(
@@ -151,6 +152,7 @@ class Core:
         check_side_effects: Callable[[], None] = lambda: None,
         waited_s: Callable[[], float] = lambda: 0.0,
         longest_ttl_s: int = LONGEST_TTL_S,
+        cache_bytes: int = BUDGET_BYTES,
     ) -> None:
         self._node_id = node_id
         self._waited_s = waited_s
@@ -189,7 +191,7 @@ class Core:
         self._admission = Admission(
             node_id, router, policy or policies, batch=batch, contexts=contexts, network=network, runtime=runtime
         )
-        self._cache = RecordCache()
+        self._cache = RecordCache(budget_bytes=cache_bytes)
         consensus.subscribe(self._cache.applied)
         self._committer = Committer(consensus, gate=self._gate, cache=self._cache, runtime=runtime, limits=self._limits)
         self.inspector = Inspector(self._admission, self._committer, self._accept)

@@ -225,6 +225,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     seal: SealSettings = SealSettings()
     raft: RaftSettings = RaftSettings()
     memory_lock: Literal["auto", "on", "off"] = "auto"  # see server/memory.py
+    cache_size: str | int = "128MiB"  # the memory budget of the request caches; see storage/cache.py
     disk_reserve: str | int = "auto"  # a size, or auto; see server/disk.py
     snapshots: SnapshotSettings | None = None
     log: LogConfig = LogConfig()
@@ -281,6 +282,18 @@ def raft_timing(config: NodeConfig) -> Timing:
         server_stabilization_s=AutopilotConfig().server_stabilization_time_s, leader_lease=config.raft.leader_lease
     )
     return timing.with_election_timeout(election_timeout_s(config))
+
+
+CACHE_BYTES_MIN = 8 * 2**20
+"""The minimum of `cache_size`."""
+
+
+def cache_bytes(config: NodeConfig) -> int:
+    """Return `cache_size` in bytes. Raises ValueError if it is invalid."""
+    budget_bytes = size(str(config.cache_size))
+    if budget_bytes < CACHE_BYTES_MIN:
+        raise ValueError("must be at least 8MiB")
+    return budget_bytes
 
 
 def disk_reserve_bytes(config: NodeConfig) -> int | None:

@@ -38,6 +38,7 @@ from holdfast.server.config import (
     SealSettings,
     TlsFiles,
     binds,
+    cache_bytes,
     disk_reserve_bytes,
     election_timeout_limit_s,
     election_timeout_s,
@@ -187,6 +188,10 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         problems += [(f"hsm.{field}", text) for field, text in provider_credentials.problems(config.hsm)]
         if not config.hsm.token:
             problems.append(("hsm.token", "must not be empty"))
+    try:
+        cache_bytes(config)
+    except ValueError as error:
+        problems.append(("cache_size", str(error)))
     try:
         disk_reserve_bytes(config)
     except ValueError as error:

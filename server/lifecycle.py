@@ -10,8 +10,9 @@ from typing import Any
 import structlog
 
 from holdfast.proto.errors import Fatal, HoldfastError
-from holdfast.server.config import ConfigError, NodeConfig
+from holdfast.server.config import ConfigError, NodeConfig, cache_bytes
 from holdfast.server.exits import EXIT_FATAL
+from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.node import Node
 from holdfast.server.process import on_hangup, on_termination, process_age_ms, settle_garbage_collector
 
@@ -32,7 +33,7 @@ async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
             log.warning("throwaway_cluster", message="this node belongs to a throw-away cluster: keep nothing in it")
         undo_reload = on_hangup(node.reload_certificates)
         try:
-            return await _run_to_the_end(node, stopping)
+            return await _run_to_the_end(node, stopping, cache_bytes(config))
         finally:
             undo_reload()
     except Fatal as error:
@@ -46,7 +47,7 @@ async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
         undo_signals()
 
 
-async def _run_to_the_end(node: Node, stopping: asyncio.Event) -> int:
+async def _run_to_the_end(node: Node, stopping: asyncio.Event, budget_bytes: int) -> int:
     try:
         interrupted = await _until(node.start(), stopping, node.fatal)
     except (ConfigError, HoldfastError) as error:
@@ -56,6 +57,7 @@ async def _run_to_the_end(node: Node, stopping: asyncio.Event) -> int:
     if not interrupted:
         log.info("ready", started_ms=process_age_ms(), version=node.version, sealed=node.sealed)
         settle_garbage_collector()
+        GarbageCollector(budget_bytes).start()
         await _until(asyncio.Event().wait(), stopping, node.fatal)
     if node.fatal.done() or await _until(node.stop(), asyncio.Event(), node.fatal):
         await node.abandon()

@@ -73,6 +73,7 @@ from holdfast.server.config import (
     NodeConfig,
     TlsFiles,
     binds,
+    cache_bytes,
     disk_reserve_bytes,
     longest_ttl_s,
     parse_address,
@@ -326,6 +327,7 @@ class Node:
             check_side_effects=self._replication.fence.check_side_effects,
             waited_s=self._suspension.waited_s,
             longest_ttl_s=longest_ttl_s(config),
+            cache_bytes=cache_bytes(config),
             network=network_guard(self._metrics, self._auditing.event, runtime),
         )
         self._watches = Watches(

@@ -15,14 +15,28 @@ from weakref import WeakValueDictionary
 
 from holdfast.storage.folder_cache import FolderCache
 
-VALUES_MAX = 28_000
-"""The maximum number of cached values: two per secret read, about 80 MiB. The oldest is evicted first."""
+BUDGET_BYTES = 128 * 2**20
+"""The default memory budget. Sizes are estimated from the records that a value was computed from."""
 
-SEALED_MAX = 16_384
-"""The maximum number of records cached in their encrypted form. The oldest is evicted first."""
+EXPANSION = 4
+"""The approximate size of a parsed record, as a multiple of its stored size."""
+
+_ENTRY_BYTES = 500
+"""The approximate size of a value's key, its bookkeeping and one watch."""
+
+_ENGINE_SHARE = 4
+"""Engine values are evicted first, as long as they use more than one part in this many of the budget."""
+
+_SEALED_SHARE = 16
+"""Records in their encrypted form use one part in this many of the budget. The oldest is evicted first."""
 
 _SEALED_BYTES_MAX = 1024
-"""The maximum size of a record that is cached in its encrypted form, which limits that cache to 20 MiB."""
+"""The maximum size of a record that is cached in its encrypted form."""
+
+_SEALED_ENTRY_BYTES = 200
+
+_SECOND_CHANCES_MAX = 32
+"""The number of recently used values that one insertion may skip when it evicts."""
 
 
 class Watch:
@@ -40,11 +54,19 @@ class Watch:
 
 
 class CachedValue:
-    """A value and the watches of the records that it was computed from."""
+    """A value and the watches of the records that it was computed from.
 
-    __slots__ = ("valid_at", "value", "watches")
+    size_bytes: the approximate size of the value alone.
+    of_engine: whether the value describes an engine's data, such as one secret. There are too many to cache them all,
+        so they must not displace tokens and policies, which cost more to load.
+    """
 
-    def __init__(self, value: Any, watches: Sequence[Watch]) -> None:
+    __slots__ = ("of_engine", "size_bytes", "used", "valid_at", "value", "watches")
+
+    def __init__(self, value: Any, watches: Sequence[Watch], size_bytes: int = 0, *, of_engine: bool = False) -> None:
+        self.size_bytes = _ENTRY_BYTES + 8 * len(watches) + size_bytes
+        self.of_engine = of_engine
+        self.used = False
         self.valid_at = -1
         """The value of `RecordCache.applies` when this value was last found valid."""
         self.value = value
@@ -62,16 +84,32 @@ class CachedValue:
         return f"<CachedValue of {len(self.watches)} records>"
 
 
+class _EvictionQueue:
+    """Cached values, oldest first, and their total size."""
+
+    __slots__ = ("size_bytes", "values")
+
+    def __init__(self) -> None:
+        self.values: OrderedDict[Hashable, CachedValue] = OrderedDict()
+        self.size_bytes = 0
+
+
 class RecordCache:
     """The cache of one node.
 
     Call `applied` on every apply, before its changes become visible. Call `forget` when the whole state is replaced or
     the keys are dropped.
+
+    budget_bytes: the approximate limit on the memory of all cached values. The oldest value that was not used since the
+        previous eviction pass is evicted first.
     """
 
-    def __init__(self, *, values_max: int = VALUES_MAX) -> None:
-        self._values_max = values_max
-        self._values: OrderedDict[Hashable, CachedValue] = OrderedDict()
+    def __init__(self, *, budget_bytes: int = BUDGET_BYTES) -> None:
+        self._sealed_bytes_max = budget_bytes // _SEALED_SHARE
+        self._value_bytes_max = budget_bytes - self._sealed_bytes_max
+        self._values: dict[Hashable, CachedValue] = {}
+        self._core, self._engines = _EvictionQueue(), _EvictionQueue()
+        self._sealed_bytes = 0
         self._watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
         self._sealed: OrderedDict[bytes, bytes] = OrderedDict()
         self.folders = FolderCache()
@@ -83,7 +121,7 @@ class RecordCache:
         self.applies += 1
         self.folders.applied(changed)
         for key in changed:
-            self._sealed.pop(key, None)
+            self._drop_sealed(key)
             watch = self._watches.pop(key, None)
             if watch is not None:
                 watch.changed = True
@@ -100,10 +138,16 @@ class RecordCache:
         for index, value in zip(indexes, missing, strict=True):
             values[index] = value
             if value is not None and len(value) <= _SEALED_BYTES_MAX and applies == self.applies:
+                self._drop_sealed(keys[index])
                 self._sealed[keys[index]] = value
-        while len(self._sealed) > SEALED_MAX:
-            self._sealed.popitem(last=False)
+                self._sealed_bytes += _SEALED_ENTRY_BYTES + len(keys[index]) + len(value)
+        while self._sealed_bytes > self._sealed_bytes_max:
+            self._drop_sealed(next(iter(self._sealed)))
         return values
+
+    def _drop_sealed(self, key: bytes) -> None:
+        if (value := self._sealed.pop(key, None)) is not None:
+            self._sealed_bytes -= _SEALED_ENTRY_BYTES + len(key) + len(value)
 
     def watch(self, key: bytes) -> Watch:
         """Return the watch of a record. Call this before reading the record."""
@@ -115,21 +159,54 @@ class RecordCache:
     def find(self, name: Hashable) -> CachedValue | None:
         """Return the value cached under a name if it is still valid, otherwise None."""
         cached = self._values.get(name)
-        if cached is None or cached.valid_at == self.applies:
-            return cached
-        if cached.is_valid:
+        if cached is None:
+            return None
+        if cached.valid_at != self.applies:
+            if not cached.is_valid:
+                self._drop(name)
+                return None
             cached.valid_at = self.applies
-            return cached
-        del self._values[name]
-        return None
+        cached.used = True
+        return cached
+
+    def value(self, name: Hashable) -> Any:
+        """Like `find`, but return only the value."""
+        cached = self.find(name)
+        return None if cached is None else cached.value
 
     def keep(self, name: Hashable, kept: CachedValue) -> None:
         """Cache a value if it is still valid. An invalid one would never be found, and would survive sealing."""
         if not kept.is_valid:
             return
-        if len(self._values) >= self._values_max:
-            self._values.popitem(last=False)
-        self._values[name] = kept
+        if name in self._values:
+            self._drop(name)
+        self._make_room(kept.size_bytes)
+        queue = self._engines if kept.of_engine else self._core
+        self._values[name] = queue.values[name] = kept
+        queue.size_bytes += kept.size_bytes
+
+    def _make_room(self, size_bytes: int) -> None:
+        core, engines, chances = self._core, self._engines, _SECOND_CHANCES_MAX
+        while self._values and core.size_bytes + engines.size_bytes + size_bytes > self._value_bytes_max:
+            over_share = engines.size_bytes * _ENGINE_SHARE > self._value_bytes_max
+            queue = engines if over_share or not core.values else core
+            name, oldest = next(iter(queue.values.items()))
+            if oldest.used and chances:
+                oldest.used, chances = False, chances - 1
+                queue.values.move_to_end(name)
+            else:
+                self._drop(name)
+
+    def _drop(self, name: Hashable) -> None:
+        cached = self._values.pop(name)
+        queue = self._engines if cached.of_engine else self._core
+        del queue.values[name]
+        queue.size_bytes -= cached.size_bytes
+
+    @property
+    def size_bytes(self) -> int:
+        """The estimated memory of everything that is cached."""
+        return self._core.size_bytes + self._engines.size_bytes + self._sealed_bytes
 
     def forget(self) -> None:
         """Invalidate all values, including those in use or being computed."""
@@ -139,7 +216,9 @@ class RecordCache:
         self._watches.clear()
         self.folders.forget()
         self._values.clear()
+        self._core, self._engines = _EvictionQueue(), _EvictionQueue()
         self._sealed.clear()
+        self._sealed_bytes = 0
 
     def __len__(self) -> int:
         return len(self._values)

@@ -14,7 +14,7 @@ from holdfast.proto.errors import InvalidArgument
 from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record, RequestRecord
-from holdfast.storage.cache import CachedValue, RecordCache, Watch
+from holdfast.storage.cache import EXPANSION, CachedValue, RecordCache, Watch
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keyring import UnknownTerm
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass, frame
@@ -23,6 +23,9 @@ from holdfast.storage.view import View
 T = TypeVar("T")
 
 _COUNTED_AT_ONCE = 50
+
+_PARSED_BYTES = 600
+"""The approximate size of the objects that hold a parsed record, and of the values derived from it."""
 
 LIST_LIMIT_MAX = 10_000
 """The maximum number of names in one page."""
@@ -110,7 +113,13 @@ class Transaction:
         return known[1]
 
     async def cached(
-        self, name: Hashable, compute: Callable[[Transaction], Awaitable[T]], *, bytes_max: int | None = None
+        self,
+        name: Hashable,
+        compute: Callable[[Transaction], Awaitable[T]],
+        *,
+        bytes_max: int | None = None,
+        expansion: int = EXPANSION,
+        extra_bytes: int = 0,
     ) -> T:
         """Return the result of `compute`, cached under `name` until a record that it read changes.
 
@@ -119,6 +128,7 @@ class Transaction:
         written one of them, the value is recomputed.
 
         bytes_max: the value is not cached if its records together are larger.
+        expansion, extra_bytes: the value's size is estimated as a multiple of its records' size, plus a constant.
         """
         if self._cache is None:
             return await compute(self)
@@ -126,7 +136,9 @@ class Transaction:
         if kept is None:
             part = _WatchingTransaction(self._reader, self._barrier, self._cache)
             try:
-                kept = CachedValue(await compute(part), part.watches)
+                computed = await compute(part)
+                size_bytes = part.bytes_read * expansion + extra_bytes
+                kept = CachedValue(computed, tuple(dict.fromkeys(part.watches)), size_bytes)
                 if bytes_max is None or part.bytes_read <= bytes_max:
                     self._cache.keep(name, kept)
             except BaseException as error:
@@ -141,7 +153,10 @@ class Transaction:
         return value
 
     async def parsed(self, path: str, parse: Callable[[bytes | None], T], *, bytes_max: int | None = None) -> T:
-        """Return `parse` of the record at a path, or of None if it is missing. The result is cached like `cached`."""
+        """Return `parse` of the record at a path, or of None if it is missing. The result is cached like `cached`.
+
+        bytes_max: given for an engine's record, which is not cached if it is larger.
+        """
         if self._cache is None or (self._written and self._key(path) in self._written):
             return parse(await self.get(path))
         kept = self._cache.find((path, parse))
@@ -150,7 +165,8 @@ class Transaction:
             watch = self._cache.watch(key)  # watch before reading
             watch.revision, record = await Transaction._opened(self, key)
             try:
-                kept = CachedValue(parse(record), (watch,))
+                size_bytes = _PARSED_BYTES + EXPANSION * len(record or b"")
+                kept = CachedValue(parse(record), (watch,), size_bytes, of_engine=bytes_max is not None)
             except BaseException:
                 self._rely_on(CachedValue(None, (watch,)))
                 raise
@@ -177,14 +193,17 @@ class Transaction:
         del self._relied_on[relied_on:]
         return result
 
-    def cache_put(self, name: Hashable, value: Any) -> None:
+    def cache_put(self, name: Hashable, value: Any, *, size_bytes: int = 0, without: Hashable = None) -> None:
         """Cache a value computed from all reads so far, for `cache_get` to return until one of those records changes.
 
         Nothing is cached after a write, or after an uncached (and so unwatched) read outside `read_uncached`.
+
+        without: the name of a cached value that this value does not depend on, although the transaction used it.
         """
         if self._cache is not None and self._read.keys() <= self._looked_at and not self._written:
-            watches = {id(watch): watch for kept in self._relied_on for watch in kept.watches}
-            self._cache.keep(name, CachedValue(value, tuple(watches.values())))
+            omitted = self._cache.find(without)
+            watches = dict.fromkeys(watch for kept in self._relied_on if kept is not omitted for watch in kept.watches)
+            self._cache.keep(name, CachedValue(value, tuple(watches), size_bytes))
 
     @property
     def used(self) -> int:
@@ -192,10 +211,16 @@ class Transaction:
         return len(self._relied_on)
 
     def cache_put_result(self, name: Hashable, value: Any, since: int) -> None:
-        """Cache a value that depends only on the cached values used after the first `since`."""
+        """Cache an engine's result that depends only on the cached values used after the first `since`."""
         if self._cache is not None and not self._written:
-            watches = tuple(watch for kept in self._relied_on[since:] for watch in kept.watches)
-            self._cache.keep(name, CachedValue(value, watches))
+            used = self._relied_on[since:]
+            watches = tuple(watch for kept in used for watch in kept.watches)
+            size_bytes = sum(kept.size_bytes for kept in used) // 2  # it shares most of their objects
+            self._cache.keep(name, CachedValue(value, watches, size_bytes, of_engine=True))
+
+    def cache_peek(self, name: Hashable) -> Any:
+        """Like `cache_get`, but the value's records do not count as read."""
+        return None if self._cache is None else self._cache.value(name)
 
     def cache_get(self, name: Hashable) -> Any:
         """Return the value that `cache_put` cached under a name, or None if it is missing or invalid.

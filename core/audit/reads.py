@@ -33,10 +33,15 @@ class ReadLines:
         self._before_path = self._after_path = b""
 
     def of(
-        self, context: AuditContext, request: Request, response: Response | HoldfastError | None, decided: str
+        self,
+        context: AuditContext,
+        request: Request,
+        response: Response | HoldfastError | None,
+        decided: str,
     ) -> Sequence[bytes]:
         """Return the audit lines of one read without parameters.
 
+        context: may belong to a sibling of the request's path.
         response: None if the read was cancelled. decided: the time of the decision.
         """
         hasher, namespace_path = context.hasher, context.namespace_path
@@ -55,7 +60,9 @@ class ReadLines:
         )
         if like != self._like:
             self._begin(context, request, like)
-        before, path, after = self._before_path, _json(namespace_path.path), self._after_path
+        folder, slash, _ = namespace_path.path.rpartition("/")
+        path = _json(folder + slash + request.path.rpartition("/")[2])
+        before, after = self._before_path, self._after_path
         request_line = b"".join((self._request, before, path, after, b"}"))
         if response is None:
             return (request_line,)

@@ -20,7 +20,7 @@ from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Request, Response, StoredJson
-from holdfast.core.tokens import AuthenticatedToken, TokenEntry
+from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -39,8 +39,6 @@ class AuditContext(NamedTuple):
 
     broker: AuditBroker | None
     hasher: Hasher | None
-    hashed_token: str | None
-    hashed_accessor: str
     token: TokenEntry | None
     identity_policies: tuple[str, ...]
     namespace_path: NamespacePath | None
@@ -66,9 +64,6 @@ class AuditTrail:
         self._node_id = node_id
         self._broker: AuditBroker | None = None
         self._hasher: Hasher | None = None
-        self._hashed_token: str | None = None
-        self._hashed_accessor = ""
-        self._callers: dict[tuple[str, ...], AuditCaller] = {}
         self._hashed_data: tuple[Any] | None = None
         self._noted: AuditEntry | None = None
         self._like: AuditEntry | None = None
@@ -136,19 +131,16 @@ class AuditTrail:
         if self._broker.active and self._hasher is None:
             self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
 
-    async def record_token(self, txn: Transaction, known: AuthenticatedToken) -> None:
-        """Record the request's authenticated token."""
-        self.token = known.entry
+    def record_caller(self, describe: Callable[[Hasher, str], AuditCaller]) -> None:
+        """Take the caller part of the entries from a cache. describe: receives the hasher and the request's token."""
         if self._hasher is not None:
-            self._hashed_token, self._hashed_accessor, self._callers = await txn.cached((known, "audit"), self._hashes)
+            self._audit_caller = describe(self._hasher, self._request.token)
 
     def audit_context(self) -> AuditContext:
         """Return the state that all requests with this token and path share."""
         return AuditContext(
             self._broker,
             self._hasher,
-            self._hashed_token,
-            self._hashed_accessor,
             self.token,
             self.identity_policies,
             self.namespace_path,
@@ -163,8 +155,6 @@ class AuditTrail:
         (
             self._broker,
             self._hasher,
-            self._hashed_token,
-            self._hashed_accessor,
             self.token,
             self.identity_policies,
             self.namespace_path,
@@ -172,12 +162,6 @@ class AuditTrail:
             self._audit_caller,
             self.effects,
         ) = audit_context
-
-    async def _hashes(self, txn: Transaction) -> tuple[str, str, dict[tuple[str, ...], AuditCaller]]:
-        """Return the hashes of the token and its accessor, and an empty cache of callers by identity policies."""
-        hasher = await txn.parsed(KEY_PATH, Hasher.load)
-        assert self.token is not None
-        return hasher.hash(self._request.token), hasher.hash(self.token.accessor), {}
 
     def decided(self, error: HoldfastError | None = None, at: datetime | None = None) -> None:
         """Note that the request was allowed, or why not. The entry is recorded with the outcome at the latest.
@@ -315,22 +299,23 @@ class AuditTrail:
         """Return the caller part of an entry. made: a new token to show instead of the request's."""
         if self._audit_caller is not None and made is None:
             return self._audit_caller
-        if self._hashed_token is None:
-            self._hashed_token = hasher.hash(self._request.token)
-        token = made or self.token
-        if token is None:
-            return audit_caller(token=self._hashed_token, accessor=self._hashed_accessor)
-        if made is None and (known := self._callers.get(self.identity_policies)) is not None:
-            return known
-        caller = audit_caller(
-            token=self._hashed_token,
-            accessor=self._hashed_accessor if made is None else hasher.hash(made.accessor),
-            display_name=token.display_name,
-            policies=token.policies,
-            entity_id=token.entity_id,
-            identity_policies=self.identity_policies,
-        )
-        return caller if made is not None else self._callers.setdefault(self.identity_policies, caller)
+        return describe_caller(hasher, self._request.token, made or self.token, self.identity_policies)
+
+
+def describe_caller(
+    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: tuple[str, ...]
+) -> AuditCaller:
+    """Build the caller part of an entry. entry: None if the token is not valid."""
+    if entry is None:
+        return audit_caller(token=hasher.hash(token))
+    return audit_caller(
+        token=hasher.hash(token),
+        accessor=hasher.hash(entry.accessor),
+        display_name=entry.display_name,
+        policies=entry.policies,
+        entity_id=entry.entity_id,
+        identity_policies=identity_policies,
+    )
 
 
 class _Prehashed(dict[str, Any]):

@@ -6,7 +6,7 @@ It runs in the request's own transaction, so every record that it depends on is 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Awaitable, Callable, Container, Mapping
+from collections.abc import Container, Mapping
 from functools import partial
 from typing import Any
 
@@ -31,7 +31,8 @@ from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.approvals import PendingRequest, requester_token
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
-from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache
+from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache, Session
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
@@ -50,7 +51,8 @@ from holdfast.storage.transaction import Transaction
 _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
 
-_TokenLookup = Callable[..., Awaitable[AuthenticatedToken | None]]
+_SESSION_BYTES = 2500
+"""The approximate size of a session with a small entity, without the token's entry."""
 
 
 class Admission:
@@ -92,11 +94,11 @@ class Admission:
         if call.open:
             self._check_lock(namespaces, call.namespace_path)
             return tokens.NOBODY
-        token = await self.recognize(call, txn)
-        await call.trail.record_token(txn, token)
-        if token.entry.entity_id:
-            token = await txn.cached(("identified", token), lambda part: with_identity(part, token))
-        call.trail.identity_policies = () if token.identity is None else token.identity.policies
+        session = await self._session(call, txn)
+        token = tokens.check(session.token, now=self._runtime.now(), remote_address=call.request.remote_address)
+        call.trail.token = token.entry
+        call.trail.identity_policies = session.identity_policies
+        call.trail.record_caller(session.describe)
         if not token.scope.contains(call.namespace_path.scope):
             raise PermissionDenied(
                 "permission denied: the requested namespace is outside the token's namespace; use a token"
@@ -104,6 +106,27 @@ class Admission:
             )
         self._check_lock(namespaces, call.namespace_path)
         return token
+
+    async def _session(self, call: Call, txn: Transaction) -> Session:
+        """Return the session of the request's token, expired or not. Raises the same errors as `identify`."""
+        try:
+            if isinstance(call.settled, PendingRequest):  # the request's token is not the requester's
+                return await self._begin_session(txn, await self.recognize(call, txn))
+            token = call.request.token
+            key, load = self.decision_cache.token_key(token), partial(self._load_session, token)
+            return await txn.cached(key, load, extra_bytes=_SESSION_BYTES)
+        except PermissionDenied:  # the entity is disabled or deleted; an invalid token is reported first
+            call.trail.token = (await self.recognize(call, txn)).entry
+            raise
+
+    async def _load_session(self, token: str, txn: Transaction) -> Session:
+        return await self._begin_session(txn, await self._look_up_token(token, txn))
+
+    async def _begin_session(self, txn: Transaction, token: AuthenticatedToken) -> Session:
+        token = await with_identity(txn, token)
+        if isinstance(self._policy, StoredPolicies):
+            return Session(token, await self._policy.decision_key(txn, token))
+        return Session(token, token)  # another implementation may decide by any property of the token
 
     async def _locate(self, call: Call, txn: Transaction) -> Namespaces:
         """Store the request's namespace and matched path in `call`. Raises PermissionDenied if a network rule denies
@@ -134,13 +157,17 @@ class Admission:
         if isinstance(call.settled, PendingRequest):
             return await requester_token(txn, call.settled, call.request.remote_address, self._runtime.now())
         token = call.request.token
-        lookup = self._batch.authenticate if token.startswith(BATCH_PREFIX) else tokens.authenticate
-        known = await txn.cached(
-            self.decision_cache.token_key(token), lambda part: self._look_up_token(part, token, lookup)
-        )
+        key = self.decision_cache.token_key(token)
+        session: Session | None = txn.cache_get(key)
+        if session is not None:
+            known = session.token
+        else:
+            known = await txn.cached(("token", key), partial(self._look_up_token, token))
         return tokens.check(known, now=self._runtime.now(), remote_address=call.request.remote_address)
 
-    async def _look_up_token(self, txn: Transaction, token: str, lookup: _TokenLookup) -> AuthenticatedToken:
+    async def _look_up_token(self, token: str, txn: Transaction) -> AuthenticatedToken:
+        """Return a stored token, expired or not. Raises Unauthenticated."""
+        lookup = self._batch.authenticate if token.startswith(BATCH_PREFIX) else tokens.authenticate
         scope = (await stored_namespaces(txn)).scope_of_token(token)
         mounted = (await mount_table(txn, scope)).auth_uuids
         known = await lookup(txn.view(tokens.tokens_prefix(scope)), token, mounted=mounted, scope=scope)
@@ -334,9 +361,7 @@ class Admission:
     def _cached_decision(self, call: Call, txn: Transaction, operation: Operation) -> CachedDecision | None:
         """Return the cached decision for an equal request that resolved to `operation`, if it is still valid."""
         call.now = self._runtime.now()
-        return self.decision_cache.find(
-            call.request, txn, self.decision_cache.token_key(call.request.token), call.now, operation
-        )
+        return self.decision_cache.find(call.request, txn, call.now, operation)
 
     def _admit_from_cache(self, call: Call, txn: Transaction, cached: CachedDecision) -> Admitted:
         request = call.request

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import copy
 import enum
+import itertools
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -56,6 +58,12 @@ _CONSTRAINED = frozenset((Operation.READ, Operation.CREATE, Operation.UPDATE, Op
 
 
 _ABOUT_LISTS = frozenset((Capability.LIST, Capability.DENY))
+
+_LITERAL_END = re.compile(r"[{+*]")
+"""Finds where the literal prefix of a templated pattern ends."""
+
+_POLICY_WEIGHT = 8
+"""The cost of looking a path up in one policy, in pattern segments."""
 
 
 class Reason(enum.StrEnum):
@@ -160,41 +168,59 @@ Filled = tuple[str | None, ...]
 class Acl:
     """The compiled rules of a set of policies. Immutable.
 
-    Templated rules match nothing until `filled` renders them for a subject. That compiles only the templated rules and
-    shares the rest, so its cost does not depend on the number of other rules.
+    Each policy is compiled once. `union` combines compiled policies without compiling them again: their rules for one
+    pattern are merged when a path matches it. Templated rules match nothing until `filled` renders them for a subject.
+
+    weight: the worst-case cost of evaluating one path, in pattern segments. Patterns without a `+` are nearly free.
+    unfilled: the templated rules that are not rendered and therefore match nothing.
     """
 
+    __slots__ = ("__weakref__", "_parts", "_template_prefixes", "_templated", "unfilled", "weight")
+
     def __init__(self, policies: Mapping[str, Sequence[Rule]]) -> None:
-        self._own: _Compiled | None = None
         sources = [Source(name, rule) for name, rules in policies.items() for rule in rules]
-        self._templated = tuple(source for source in sources if source.rule.template is not None)
-        self._plain = _Compiled((source.rule.pattern, source) for source in sources if source.rule.template is None)
-        self.unfilled = self._templated
-        """The templated rules that are not rendered and therefore match nothing."""
+        plain = [(source.rule.pattern, source) for source in sources if source.rule.template is None]
+        self._parts: tuple[_Compiled, ...] = (_Compiled(plain),) if plain else ()
+        self._templated = self.unfilled = tuple(source for source in sources if source.rule.template is not None)
+        self._template_prefixes = tuple(_LITERAL_END.split(source.rule.pattern, 1)[0] for source in self._templated)
+        self.weight = sum(part.weight for part in self._parts)
 
-    @property
-    def weight(self) -> int:
-        """The worst-case cost of evaluating one path: the total segments of patterns with a `+`. Other patterns are
-        nearly free.
+    @classmethod
+    def union(cls, acls: Sequence[Acl]) -> Acl:
+        """Combine compiled policies whose templates are not rendered."""
+        union = cls({})
+        union._parts = tuple(part for acl in acls for part in acl._parts)  # noqa: SLF001
+        union._templated = union.unfilled = tuple(source for acl in acls for source in acl.unfilled)
+        union._template_prefixes = tuple(prefix for acl in acls for prefix in acl._template_prefixes)  # noqa: SLF001
+        union.weight = sum(acl.weight for acl in acls)
+        return union
+
+    def depends_on_subject(self, path: str) -> bool:
+        """Return whether a templated rule might match a path or one of its siblings, for any subject."""
+        folder = path[: path.rfind("/", 0, -1) + 1]
+        return any(folder.startswith(prefix) or prefix.startswith(folder) for prefix in self._template_prefixes)
+
+    def fill(self, subject: Subject | None, *, outside: str = "") -> Filled:
+        """Render the templated patterns for a subject. The result is empty if there are none.
+
+        outside: omit the patterns that can only match below this prefix.
         """
-        return self._plain.weight + (0 if self._own is None else self._own.weight)
-
-    def fill(self, subject: Subject | None) -> Filled:
-        """Render the templated patterns for a subject. The result is empty if there are none."""
-        return tuple(source.rule.template.fill(subject) for source in self._templated if source.rule.template)
+        return tuple(
+            None if outside and prefix.startswith(outside) else source.rule.template.fill(subject)
+            for source, prefix in zip(self._templated, self._template_prefixes, strict=True)
+            if source.rule.template
+        )
 
     def filled(self, patterns: Filled) -> Acl:
         """Return a copy that includes the rendered patterns from `fill`."""
         if not any(patterns):
             return self
-        acl = copy.copy(self)
-        acl._compile_rendered(patterns)  # noqa: SLF001  (its own kind)
+        acl, pairs = copy.copy(self), list(zip(patterns, self._templated, strict=True))
+        rendered = _Compiled((pattern, source) for pattern, source in pairs if pattern is not None)
+        acl._parts += (rendered,)  # noqa: SLF001
+        acl.weight += rendered.weight
+        acl.unfilled = tuple(source for pattern, source in pairs if pattern is None)
         return acl
-
-    def _compile_rendered(self, patterns: Filled) -> None:
-        pairs = list(zip(patterns, self._templated, strict=True))
-        self._own = _Compiled(((pattern, source) for pattern, source in pairs if pattern is not None), self._plain)
-        self.unfilled = tuple(source for pattern, source in pairs if pattern is None)
 
     def of(self, subject: Subject | None) -> Acl:
         """Return the rules rendered for a subject."""
@@ -221,9 +247,7 @@ class Acl:
         """Return whether a non-deny rule can match a path at or below a prefix that ends in "/"."""
         return any(
             Capability.DENY not in granted.capabilities and overlaps(pattern, prefix)
-            for compiled in (self._plain, self._own)
-            if compiled is not None
-            for pattern, granted in compiled.granted.items()
+            for pattern, granted in _by_pattern(pair for part in self._parts for pair in part.granted.items()).items()
         )
 
     def _matching(self, path: str, operation: Operation) -> tuple[MergedRules, ...]:
@@ -244,37 +268,32 @@ class Acl:
 
     def _wildcard_matches(self, path: str) -> dict[str, MergedRules]:
         """Return the matching wildcard patterns."""
-        matches = dict(self._plain.trie.matches(path))
-        return (
-            matches if self._own is None else matches | dict(self._own.trie.matches(path))
-        )  # these include the plain rules
+        return _by_pattern([match for part in self._parts_for(path) for match in part.trie.matches(path)])
 
     def _same_for_siblings(self, path: str) -> bool:
-        return self._plain.trie.same_for_siblings(path) and (
-            self._own is None or self._own.trie.same_for_siblings(path)
-        )
+        return all(part.trie.same_for_siblings(path) for part in self._parts_for(path))
+
+    def _parts_for(self, path: str) -> Sequence[_Compiled]:
+        """Return the policies that might match a path or its siblings, judging by its first segment."""
+        first, slash, _ = path.partition("/")
+        return [part for part in self._parts if part.roots is None or first in part.roots] if slash else self._parts
 
     def _exact(self, path: str) -> tuple[str, MergedRules] | None:
-        own = None if self._own is None else self._own.trie.exact(path)
-        return own or self._plain.trie.exact(path)
+        matches = [part.granted[path] for part in self._parts if part.trie.exact(path) is not None]
+        return (path, _merge(matches)) if matches else None
 
 
 class _Compiled:
-    """Rules indexed by pattern. below: other rules to merge in where the pattern is the same."""
+    """Rules indexed by pattern. roots: the first segments of all patterns; None if one of them has a wildcard."""
 
-    def __init__(self, rules: Iterable[tuple[str, Source]], below: _Compiled | None = None) -> None:
-        sources: dict[str, list[Source]] = {}
-        for pattern, source in rules:
-            sources.setdefault(pattern, []).append(source)
-        if below is not None:
-            for pattern, listed in sources.items():
-                if (same := below.granted.get(pattern)) is not None:
-                    listed[:0] = same.sources
-        self.granted: Mapping[str, MergedRules] = {
-            pattern: _merge_rules(pattern, listed) for pattern, listed in sources.items()
-        }
+    __slots__ = ("granted", "roots", "trie", "weight")
+
+    def __init__(self, rules: Iterable[tuple[str, Source]]) -> None:
+        self.granted = _by_pattern((pattern, _single_rule(pattern, source)) for pattern, source in rules)
         segments = [pattern.split("/") for pattern in self.granted]
-        self.weight = sum(len(names) for names in segments if "+" in names)
+        roots = frozenset(names[0] for names in segments)
+        self.roots = None if any(root == "+" or root.endswith("*") for root in roots) else roots
+        self.weight = _POLICY_WEIGHT + sum(len(names) for names in segments if "+" in names)
         self.trie: Trie[MergedRules] = Trie()
         for pattern, granted in self.granted.items():
             self.trie.add(pattern, granted)
@@ -324,11 +343,43 @@ def _check_wrapping(granted: MergedRules, wrap_s: int | None) -> str:
     return ""
 
 
-def _merge_rules(pattern: str, sources: Sequence[Source]) -> MergedRules:
-    rules = [source.rule for source in sources]
+def _by_pattern(matches: Iterable[tuple[str, MergedRules]]) -> dict[str, MergedRules]:
+    """Merge the rules that have the same pattern."""
+    grouped: dict[str, list[MergedRules]] = {}
+    for pattern, rules in matches:
+        grouped.setdefault(pattern, []).append(rules)
+    return {pattern: _merge(listed) for pattern, listed in grouped.items()}
+
+
+def _single_rule(pattern: str, source: Source) -> MergedRules:
+    rule = source.rule
+    if Capability.DENY in rule.capabilities:
+        return _denial(pattern, (source,))
+    return MergedRules(
+        pattern=pattern,
+        capabilities=rule.capabilities,
+        allowed=rule.allowed,
+        denied=rule.denied,
+        required=rule.required,
+        min_wrapping_s=rule.min_wrapping_s,
+        max_wrapping_s=rule.max_wrapping_s,
+        sources=(source,),
+        conditions=() if rule.conditions is None else (rule.conditions,),
+    )
+
+
+def _denial(pattern: str, sources: tuple[Source, ...]) -> MergedRules:
+    return MergedRules(pattern, frozenset((Capability.DENY,)), None, {}, frozenset(), 0, 0, sources)
+
+
+def _merge(rules: Sequence[MergedRules]) -> MergedRules:
+    """Merge rules for one pattern."""
+    if len(rules) == 1:
+        return rules[0]
+    pattern, sources = rules[0].pattern, tuple(itertools.chain.from_iterable(rule.sources for rule in rules))
     capabilities = frozenset[Capability]().union(*(rule.capabilities for rule in rules))
     if Capability.DENY in capabilities:
-        return MergedRules(pattern, frozenset((Capability.DENY,)), None, {}, frozenset(), 0, 0, tuple(sources))
+        return _denial(pattern, sources)
     bounded = [rule.allowed for rule in rules if rule.allowed is not None]
     return MergedRules(
         pattern=pattern,
@@ -338,8 +389,8 @@ def _merge_rules(pattern: str, sources: Sequence[Source]) -> MergedRules:
         required=frozenset[str]().union(*(rule.required for rule in rules)),
         min_wrapping_s=_smaller(rule.min_wrapping_s for rule in rules),
         max_wrapping_s=_smaller(rule.max_wrapping_s for rule in rules),
-        sources=tuple(sources),
-        conditions=tuple(rule.conditions for rule in rules if rule.conditions is not None),
+        sources=sources,
+        conditions=tuple(itertools.chain.from_iterable(rule.conditions for rule in rules)),
     )
 
 

@@ -1,24 +1,24 @@
-"""Stores policies, one record each per namespace, and caches their parsed and compiled forms.
+"""Stores policies, one record each per namespace, and compiles each once for all the tokens that have it.
 
-The caches are valid while the records are unchanged. The records remain dependencies of every request's transaction, so
-changing a policy conflicts with writes in flight that it authorized.
+Compiled policies are cached until their records change. The records remain dependencies of every request's transaction,
+so changing a policy conflicts with writes in flight that it authorized.
 """
 
 from __future__ import annotations
 
 import asyncio
-import itertools
-from collections import OrderedDict
+import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, NamedTuple, TypeVar
+from functools import partial
+from typing import Any, TypeVar
+from weakref import WeakValueDictionary
 
 import msgspec
 
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
@@ -27,19 +27,26 @@ from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
-_CACHE_SIZE = 512
-"""The size of each LRU cache: parsed policies, compiled sets, and sets rendered for a subject."""
+_EXPANSION = 24
+"""The approximate size of a compiled policy, as a multiple of the size of its text."""
+
+_RENDERED_RULE_BYTES = 1500
+"""The approximate size of a rendered and compiled rule."""
+
+_IDENTITY_MOUNT = "identity/"
+"""The system mount that the default policy's templates refer to. No mount or namespace can have this name."""
 
 _TEXT_IN_LOOP_MAX = 16 * 1024
-"""Documents of up to this many characters are parsed on the event loop, in a few milliseconds."""
+"""Documents of up to this many characters are compiled on the event loop, in a few milliseconds."""
+
+_POLICIES_PER_ITERATION_MAX = 16
+"""The number of policies that are loaded before yielding to other tasks."""
 
 _RULES_IN_LOOP_MAX = 512
-"""Sets of up to this many rules are compiled on the event loop."""
+"""Up to this many rendered rules are compiled on the event loop."""
 
 _SEGMENTS_IN_LOOP_MAX = 4096
 """Evaluations of up to this many pattern segments run on the event loop, in a few milliseconds."""
-
-K = TypeVar("K")
 
 T = TypeVar("T")
 
@@ -122,14 +129,6 @@ class _Stored(msgspec.Struct, frozen=True, kw_only=True):
     text: str
 
 
-class _Loaded(NamedTuple):
-    """A parsed policy. serial: unique for each version of the record, for use in cache keys."""
-
-    record: bytes | None
-    rules: Sequence[Rule]
-    serial: int
-
-
 class StoredPolicies:
     """Implements Policy with the stored policies.
 
@@ -138,22 +137,31 @@ class StoredPolicies:
     """
 
     def __init__(self) -> None:
-        self._rules: OrderedDict[tuple[str, str], _Loaded] = OrderedDict()
-        self._sets: OrderedDict[tuple[tuple[str, int], ...], Acl] = OrderedDict()
-        self._filled: OrderedDict[tuple[tuple[tuple[str, int], ...], Filled], Acl] = OrderedDict()
-        self._serials = itertools.count()
+        self._compiled: WeakValueDictionary[tuple[str, bytes], Acl] = WeakValueDictionary()
+        """The compiled policies in use, by name and text hash. Namespaces and concurrent requests share them."""
         self._in_thread = asyncio.Semaphore(1)
 
     async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies for a request."""
         if ROOT_POLICY in known.entry.policies:
             return Decision(Reason.ALLOWED, deciding=_ROOT, same_for_siblings=True)
-        subject = None if known.identity is None else known.identity.subject
-        shared = known.scope.uuid, known.entry.policies, known.identity  # shared by all tokens of one role
-        acl = await txn.cached(shared, lambda part: self.acl(part, known.scope, known.policies, subject))
+        acl = await self._union(txn, known.scope, known.policies)
+        if known.identity is not None and acl.depends_on_subject(access.path):
+            acl = await self._render(txn, known.scope, known.policies, acl, known.identity.subject)
         if acl.weight <= _SEGMENTS_IN_LOOP_MAX:
             return acl.decide(access)
         return await self.ask(acl, acl.decide, access)
+
+    async def decision_key(self, txn: Transaction, known: AuthenticatedToken) -> bytes:
+        """Return a key that is equal for two tokens only if `decide` treats them alike on all paths outside
+        `identity/`."""
+        rendered: tuple[str | None, ...] = ()
+        is_root = ROOT_POLICY in known.entry.policies
+        if known.identity is not None and not is_root:
+            acl = await self._union(txn, known.scope, known.policies)
+            rendered = acl.fill(known.identity.subject, outside=_IDENTITY_MOUNT)
+        grants = known.scope.uuid, is_root, known.policies, rendered if any(rendered) else ()
+        return hashlib.sha256(ascii(grants).encode()).digest()
 
     async def ask(self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:
         """Run a query on compiled rules, in a thread if it is expensive.
@@ -166,18 +174,8 @@ class StoredPolicies:
 
     async def acl(self, txn: Transaction, scope: Scope, names: Sequence[str], subject: Subject | None = None) -> Acl:
         """Return the compiled rules of the named policies, rendered for a subject. Missing policies grant nothing."""
-        view, sets, cache = txn.view(policy_prefix(scope)), self._sets, self._filled
-        loaded = {name: await self._load(view, scope, name) for name in dict.fromkeys(names)}
-        key = tuple((name, policy.serial) for name, policy in loaded.items())
-        acl = _cache_get(sets, key)
-        if acl is None:
-            rules = {name: policy.rules for name, policy in loaded.items()}
-            async with self._thread_for(sum(map(len, rules.values())), _RULES_IN_LOOP_MAX) as run:
-                acl = _cache_get(sets, key) or _cache_put(sets, key, await run(Acl, rules))
-        filled = acl.fill(subject)
-        if not any(filled):
-            return acl
-        return _cache_get(cache, (key, filled)) or _cache_put(cache, (key, filled), acl.filled(filled))
+        acl = await self._union(txn, scope, tuple(names))
+        return acl if subject is None else await self._render(txn, scope, tuple(names), acl, subject)
 
     async def parse(self, text: str) -> Sequence[Rule]:
         """Parse a policy document. Raises InvalidArgument with the line and column."""
@@ -185,24 +183,45 @@ class StoredPolicies:
             rules: Sequence[Rule] = await run(read, text)
             return rules
 
-    async def _load(self, view: StorageView, scope: Scope, name: str) -> _Loaded:
-        cache, record, cache_key = self._rules, await view.get(name), (scope.uuid, name)
-        known = self._cached_policy(cache_key, record)
-        if known is not None:
-            return known
-        text = policy_text(name, record) or ""
-        async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
-            if (known := self._cached_policy(cache_key, record)) is not None:
-                return known
-            try:
-                rules = await run(read, text)
-            except InvalidArgument:
-                raise Corruption("a stored policy cannot be parsed: restore this node from its peers") from None
-        return _cache_put(cache, cache_key, _Loaded(record, rules, next(self._serials)))
+    def _union(self, txn: Transaction, scope: Scope, names: tuple[str, ...]) -> Awaitable[Acl]:
+        """Return the named policies with their templates not rendered."""
 
-    def _cached_policy(self, cache_key: tuple[str, str], record: bytes | None) -> _Loaded | None:
-        known = _cache_get(self._rules, cache_key)
-        return known if known is not None and known.record == record else None
+        async def combine(part: Transaction) -> Acl:
+            acls: list[Acl] = []
+            for name in dict.fromkeys(names):
+                load = partial(self._load, scope, name)
+                acls.append(await part.cached(("policy", scope.uuid, name), load, expansion=_EXPANSION))
+                if len(acls) % _POLICIES_PER_ITERATION_MAX == 0:
+                    await asyncio.sleep(0)
+            return Acl.union(acls)
+
+        return txn.cached(("policies", scope.uuid, names), combine)
+
+    async def _render(self, txn: Transaction, scope: Scope, names: tuple[str, ...], acl: Acl, subject: Subject) -> Acl:
+        """Return `acl`, the union of the named policies, with its templates rendered for a subject."""
+        patterns = acl.fill(subject)
+        if not any(patterns):
+            return acl
+
+        async def render(part: Transaction) -> Acl:
+            await self._union(part, scope, names)  # so that the result is dropped when a policy changes
+            async with self._thread_for(len(patterns), _RULES_IN_LOOP_MAX) as run:
+                rendered: Acl = await run(acl.filled, patterns)
+                return rendered
+
+        return await txn.cached((acl, patterns), render, extra_bytes=len(patterns) * _RENDERED_RULE_BYTES)
+
+    async def _load(self, scope: Scope, name: str, txn: Transaction) -> Acl:
+        """Read and compile one policy."""
+        compiled = self._compiled
+        text = policy_text(name, await txn.view(policy_prefix(scope)).get(name)) or ""
+        key = name, hashlib.sha256(text.encode(errors="surrogatepass")).digest()
+        if (acl := compiled.get(key)) is not None:
+            return acl
+        async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
+            result: Acl = compiled.get(key) or await run(_compile, name, text)
+            compiled[key] = result
+            return result
 
     @asynccontextmanager
     async def _thread_for(self, size: int, in_loop_max: int) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
@@ -215,27 +234,19 @@ class StoredPolicies:
                 yield asyncio.to_thread
 
     def forget(self) -> None:
-        """Replace the caches. A running thread's result goes into the old ones and is dropped with them."""
-        self._rules, self._sets, self._filled = OrderedDict(), OrderedDict(), OrderedDict()
+        """Drop the compiled policies. A running thread's result goes into the old table and is dropped with it."""
+        self._compiled = WeakValueDictionary()
+
+
+def _compile(name: str, text: str) -> Acl:
+    try:
+        return Acl({name: read(text)})
+    except InvalidArgument:
+        raise Corruption("a stored policy cannot be parsed: restore this node from its peers") from None
 
 
 async def _run_inline(function: Callable[..., T], *arguments: Any) -> T:
     return function(*arguments)
-
-
-def _cache_get(cache: OrderedDict[K, T], key: K) -> T | None:
-    value = cache.get(key)
-    if value is not None:
-        cache.move_to_end(key)
-    return value
-
-
-def _cache_put(cache: OrderedDict[K, T], key: K, value: T) -> T:
-    cache[key] = value
-    cache.move_to_end(key)
-    if len(cache) > _CACHE_SIZE:
-        cache.popitem(last=False)
-    return value
 
 
 def policy_text(name: str, record: bytes | None) -> str | None:

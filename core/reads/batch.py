@@ -8,7 +8,7 @@ the audit devices together, in request order.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from operator import itemgetter
@@ -24,7 +24,16 @@ from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.reads.decision_cache import CachedDecision, is_plain_read
+from holdfast.core.reads.decision_cache import (
+    CachedDecision,
+    CachedResponse,
+    SharedDecision,
+    find_decision,
+    find_response,
+    is_cacheable,
+    is_plain_read,
+    put_response,
+)
 from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError
 from holdfast.storage.transaction import Transaction
@@ -50,7 +59,6 @@ class ReadBatch:
         self._begin = begin
         self._now = now
         self._node_id = node_id
-        self._token: tuple[str | None, Hashable] = None, None
         self._cache_hits: list[tuple[int, AuditContext, str, Response | HoldfastError | None]] = []
         self._lines: list[tuple[int, AuditBroker, Sequence[bytes]]] = []
         self._begun: list[tuple[AuditBroker, Awaitable[bool]]] = []
@@ -65,25 +73,46 @@ class ReadBatch:
         """Serve response cache hits. Secret data is never cached in plaintext, so decrypt it and add it to each
         response.
         """
-        txn, requests = self._txn, [self.requests[index] for index in indexes]
-        lookups = self._admission.decision_cache.find_responses(requests, txn, self._decided_at)
-        hits = [(index, cached) for index, cached in zip(indexes, lookups, strict=True) if cached is not None]
+        txn, hits = self._txn, self._find_responses(indexes)
         if not hits:
             return
         try:
-            stored_values = await txn.opened([cached.key for _, cached in hits])
+            stored_values = await txn.opened([cached.key for _, cached, _, _ in hits])
         except Fatal:
             raise
         except HoldfastError:
             return  # fall back to individual evaluation
         except asyncio.CancelledError:
-            self._cache_hits += [(index, cached.audit_context, self._time, None) for index, cached in hits]
+            self._cache_hits += [(index, audit_context, self._time, None) for index, _, audit_context, _ in hits]
             raise
         if not txn.undisturbed:
             return
-        for (index, cached), stored in zip(hits, stored_values, strict=True):
+        for (index, cached, audit_context, mount_type), stored in zip(hits, stored_values, strict=True):
             if stored is not None:
-                self._set_response(index, cached.audit_context, cached.with_member(stored), cached.mount_type)
+                self._set_response(index, audit_context, cached.with_member(stored), mount_type)
+
+    def _find_responses(self, indexes: Sequence[int]) -> list[tuple[int, CachedResponse, AuditContext, str]]:
+        """Return the index, response, audit state and mount type of each read with a cached decision and response."""
+        txn, now, hits = self._txn, self._decided_at, []
+        previous: tuple[str, ...] = ()
+        admitted: tuple[SharedDecision, AuditContext] | None = None
+        for index in indexes:
+            request = self.requests[index]
+            if not is_cacheable(request):
+                continue
+            folder = request.path[: request.path.rfind("/") + 1]
+            like = request.token, request.remote_address, request.namespace, request.needs, folder
+            if like != previous or admitted is None or not admitted[0].for_folder:
+                previous, admitted = like, self._find_decision(request)
+            if admitted is not None and (cached := find_response(request, txn, admitted[0], now)) is not None:
+                hits.append((index, cached, admitted[1], admitted[0].mount_type))
+        return hits
+
+    def _find_decision(self, request: Request) -> tuple[SharedDecision, AuditContext] | None:
+        session = self._admission.decision_cache.find_session(request, self._txn.cache_get, self._decided_at)
+        if session is None or (decision := find_decision(request, self._txn.cache_get, session)) is None:
+            return None
+        return decision, decision.audit_context_for(session, request, decision.namespace_path)
 
     async def serve_cached_decisions(self, indexes: Sequence[int]) -> None:
         """Run the handlers of reads with cached decisions. Discard a result if the state changed meanwhile. Raises
@@ -96,9 +125,9 @@ class ReadBatch:
                 continue
             if not self._txn.undisturbed:
                 self._txn = self._begin()
-            txn, token = self._txn, self._token_key(request.token)
+            txn = self._txn
+            cached = admission.decision_cache.find(request, txn, now)
             used = txn.used
-            cached = admission.decision_cache.find(request, txn, token, now)
             if cached is None or cached.defaults is None:
                 continue
             route = cached.admitted.route
@@ -121,13 +150,8 @@ class ReadBatch:
             assert not txn.writes, "a read handler wrote to storage"
             if txn.undisturbed:
                 if isinstance(response, Response):
-                    admission.decision_cache.put_response(request, txn, token, cached, response, used)
+                    put_response(request, txn, cached, response, used)
                 self._set_response(index, cached.audit_context, response, route.mount_type, audited)
-
-    def _token_key(self, token: str) -> Hashable:
-        if self._token[0] != token:
-            self._token = token, self._admission.decision_cache.token_key(token)
-        return self._token[1]
 
     def _set_response(
         self,

@@ -53,8 +53,7 @@ class ReadCoalescer:
 
         The caller must already have satisfied the read's consistency level.
         """
-        name = self._decisions.response_key(request)
-        if name is None or self._cache.find(name) is None:
+        if not self._decisions.has_response(request, self._cache.value):
             return None
         future: asyncio.Future[Response | HoldfastError | None] = asyncio.get_running_loop().create_future()
         self._waiting.append((request, future))

@@ -1,29 +1,77 @@
-"""Caches admission decisions and read responses until a record that they depend on changes."""
+"""Caches the three parts of an authorized read, each until a record that it depends on changes.
+
+A session belongs to one token. A decision belongs to a path or folder and is shared by all tokens with equal policies.
+A response belongs to a path and is shared by all tokens; it is served only after a session and a decision were found.
+"""
 
 from __future__ import annotations
 
+import dataclasses
 import hashlib
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
 
 import msgspec
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES
-from holdfast.core.audit.trail import AuditContext
+from holdfast.core.audit.entries import AuditCaller
+from holdfast.core.audit.hashing import Hasher
+from holdfast.core.audit.trail import AuditContext, describe_caller
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Route, parse_parameters
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.plugin import Caller, HandlerContext
 from holdfast.core.plugin.contract import inline, no_password, nobody, nothing_allowed
 from holdfast.core.request import Operation, Request, Response, StoredJson
+from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
+from holdfast.core.tokens.store import LONG_AGO, address_allowed
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
+_DECISION_BYTES = 2000
+"""The approximate size of a cached decision."""
+
+_SUDO_CALLER, _PLAIN_CALLER = Caller(sudo=True), Caller()
+
+CacheLookup = Callable[[Hashable], Any]
+"""Returns the valid value that is cached under a name, or None."""
+
+
+class Session:
+    """A token with its identity, and what its requests derive from both.
+
+    decision_key: equal for tokens that may share decisions.
+    """
+
+    __slots__ = ("_audit_caller", "_hasher", "decision_key", "identity_policies", "token")
+
+    def __init__(self, token: AuthenticatedToken, decision_key: Hashable) -> None:
+        self.token = token
+        self.decision_key = decision_key
+        self.identity_policies = () if token.identity is None else token.identity.policies
+        self._hasher: Hasher | None = None
+        self._audit_caller: AuditCaller | None = None
+
+    def describe(self, hasher: Hasher, token: str) -> AuditCaller:
+        """Return the caller part of this token's audit entries."""
+        if self._audit_caller is None or self._hasher is not hasher:
+            self._audit_caller = describe_caller(hasher, token, self.token.entry, self.identity_policies)
+            self._hasher = hasher
+        return self._audit_caller
+
+    def __repr__(self) -> str:
+        return "<Session>"
+
+
+_NO_SESSION = Session(NOBODY, None)
+"""The session of a request without a token. Its decisions are those for unauthenticated paths."""
+
 
 class CachedDecision(NamedTuple):
-    """An admission decision without request-specific data.
+    """An admission decision for one token and path, without the request's parameters.
 
     operation: the effective operation.
     defaults: the parameter values of a request that sends none; None if some are required.
@@ -35,39 +83,76 @@ class CachedDecision(NamedTuple):
     audit_context: AuditContext
     defaults: Mapping[str, Any] | None
 
-    def for_sibling(self, name: str) -> CachedDecision:
-        """Return this decision for a sibling path whose last segment is `name`."""
-        token, route, context = self.admitted.known, self.admitted.route, self.admitted.context
-        rest = list(route.fields)[-1]
-        fields = {**route.fields, rest: _sibling(route.fields[rest], name)}
-        path, object_key = _sibling(route.path, name), _sibling(route.object_key, name)
-        namespace_path = msgspec.structs.replace(self.namespace_path, path=_sibling(self.namespace_path.path, name))
-        admitted = Admitted(
-            token,
-            msgspec.structs.replace(route, path=path, fields=fields, object_key=object_key),
-            msgspec.structs.replace(context, path=path, fields=fields),
-        )
-        return CachedDecision(
-            admitted,
-            self.operation,
-            namespace_path,
-            self.audit_context._replace(namespace_path=namespace_path),
-            self.defaults,
-        )
-
     def __repr__(self) -> str:
         return "<CachedDecision>"
 
 
+class SharedDecision(NamedTuple):
+    """A CachedDecision without its token.
+
+    for_folder: the decision covers all siblings of the route's path.
+    mount: identifies the mount, its location and its settings.
+    """
+
+    route: Route
+    context: HandlerContext
+    operation: Operation
+    namespace_path: NamespacePath
+    audit_context: AuditContext
+    defaults: Mapping[str, Any] | None
+    for_folder: bool
+    mount: object
+    mount_type: str
+
+    def bind(self, session: Session, request: Request) -> CachedDecision:
+        """Return this decision for a request's token and path. Raises InvalidArgument for a malformed path."""
+        route, namespace_path, caller = self.route, self.namespace_path, session.token.caller
+        if self.for_folder:
+            name = split(request.path, request.operation)[-1]
+            rest = next(reversed(route.fields))  # type: ignore[call-overload]
+            fields = {**route.fields, rest: _sibling(route.fields[rest], name)}
+            path, object_key = _sibling(route.path, name), _sibling(route.object_key, name)
+            route = msgspec.structs.replace(route, path=path, fields=fields, object_key=object_key)
+            namespace_path = msgspec.structs.replace(namespace_path, path=_sibling(namespace_path.path, name))
+        if self.context.caller.sudo:
+            caller = dataclasses.replace(caller, sudo=True)
+        context = msgspec.structs.replace(self.context, path=route.path, fields=route.fields, caller=caller)
+        audit_context = self.audit_context_for(session, request, namespace_path)
+        return CachedDecision(
+            Admitted(session.token, route, context), self.operation, namespace_path, audit_context, self.defaults
+        )
+
+    def audit_context_for(self, session: Session, request: Request, namespace_path: NamespacePath) -> AuditContext:
+        """Return the audit state of a request that this decision admits."""
+        shared = self.audit_context
+        if session is _NO_SESSION:
+            return shared
+        return AuditContext(
+            shared.broker,
+            shared.hasher,
+            session.token.entry,
+            session.identity_policies,
+            namespace_path,
+            shared.clear_keys,
+            None if shared.hasher is None else session.describe(shared.hasher, request.token),
+            shared.effects,
+        )
+
+    def __repr__(self) -> str:
+        return "<SharedDecision>"
+
+
 class CachedResponse(NamedTuple):
-    """A response without its stored field, which is read from the physical `key` on every hit (see StoredMember)."""
+    """A response without its stored field, which is read from the physical `key` on every hit (see StoredMember).
+
+    mount: the `SharedDecision.mount` that served it.
+    """
 
     response: Response
     member: str
     key: bytes
-    audit_context: AuditContext
-    mount_type: str
-    ends: datetime
+    mount: object
+    ends: datetime | None
 
     def with_member(self, stored: bytes) -> Response:
         """Return the cached response with its stored field, which is read again on every cache hit, filled in."""
@@ -81,7 +166,7 @@ class CachedResponse(NamedTuple):
 
 
 class DecisionCache:
-    """The cache of decisions and responses. batch: identifies the keys that decrypt batch tokens."""
+    """The cache of sessions, decisions and responses. batch: identifies the keys that decrypt batch tokens."""
 
     def __init__(self, batch: BatchTokens) -> None:
         self._batch = batch
@@ -89,7 +174,7 @@ class DecisionCache:
     def put(
         self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_for_siblings: bool
     ) -> None:
-        """Cache a decision that depends only on the token, path and operation.
+        """Cache a decision that depends only on the token's policies, the path and operation.
 
         Whether a write is a create or an update is checked on every hit. same_for_siblings: the decision is the same
         for all sibling paths, so one entry covers the folder.
@@ -99,10 +184,15 @@ class DecisionCache:
             return
         if call.settled is not None:  # a resumed request has no token, so its decision must not be reusable
             return
-        if call.guarded or route.mount is None or entry.num_uses or entry.bound_cidrs:
+        if call.guarded or route.mount is None or entry.num_uses:
             return
+        token_key = self.token_key(request.token)
+        session = txn.cache_peek(token_key) if request.token else _NO_SESSION
+        if session is None or session.token is not admitted.known:
+            return  # the token or its identity has changed meanwhile
         blank = msgspec.structs.replace(
             admitted.context,
+            caller=_SUDO_CALLER if admitted.context.caller.sudo else _PLAIN_CALLER,
             data={},
             remote_address="",
             certificates=(),
@@ -112,83 +202,100 @@ class DecisionCache:
             make_password=no_password,
             elsewhere=nobody,
         )
-        admitted = Admitted(admitted.known, msgspec.structs.replace(route, data={}, ignored=()), blank)
-        defaults = route.data if not request.data else _defaults(request, route)
+        audit_context = call.trail.audit_context()
+        if session is not _NO_SESSION:
+            audit_context = audit_context._replace(token=None, identity_policies=(), audit_caller=None)
+        decision = SharedDecision(
+            msgspec.structs.replace(route, data={}, ignored=()),
+            blank,
+            operation,
+            call.namespace_path,
+            audit_context,
+            route.data if not request.data else _defaults(request, route),
+            same_for_siblings,
+            (route.view_prefix, route.mount_path, route.mount),
+            route.mount_type,
+        )
         path = _folder(request.path) if same_for_siblings else request.path
         txn.cache_put(
-            _decision_key(self.token_key(request.token), request, operation, path),
-            CachedDecision(admitted, operation, call.namespace_path, call.trail.audit_context(), defaults),
+            _decision_key(session, request, operation, path),
+            decision,
+            size_bytes=_DECISION_BYTES + 5 * len(request.path),
+            without=token_key,  # every hit checks the session of its own token
         )
 
     def find(
-        self, request: Request, txn: Transaction, token: Hashable, now: datetime, operation: Operation = Operation.READ
+        self, request: Request, txn: Transaction, now: datetime, operation: Operation = Operation.READ
     ) -> CachedDecision | None:
-        """Return the cached decision for an equal request, if it is still valid.
-
-        token: the result of `token_key`. operation: the effective operation.
-        """
-        if request.wrap_ttl_s:
+        """Return the cached decision for a request, if it is still valid. operation: the effective operation."""
+        session = self.find_session(request, txn.cache_get, now)
+        shared = None if session is None else find_decision(request, txn.cache_get, session, operation)
+        try:
+            return None if session is None or shared is None else shared.bind(session, request)
+        except InvalidArgument:
             return None
-        cached: CachedDecision | None = None
-        if operation is not Operation.LIST:
-            cached = txn.cache_get(_decision_key(token, request, operation, _folder(request.path)))
-        if cached is None:
-            cached = txn.cache_get(_decision_key(token, request, operation, request.path))
-        elif cached.admitted.known.ends > now:
-            try:
-                cached = cached.for_sibling(split(request.path, request.operation)[-1])
-            except InvalidArgument:
-                return None
-        return None if cached is None or cached.admitted.known.ends <= now else cached
 
-    def put_response(
-        self,
-        request: Request,
-        txn: Transaction,
-        token: Hashable,
-        cached: CachedDecision,
-        response: Response,
-        since: int,
-    ) -> None:
-        """Cache the response to a read without parameters, if the engine marked it as cacheable.
+    def find_session(self, request: Request, lookup: CacheLookup, now: datetime) -> Session | None:
+        """Return the session of a request's token, if the token is valid now, from the request's address, and without
+        consuming a use."""
+        if not request.token:
+            return _NO_SESSION
+        session: Session | None = lookup(self.token_key(request.token))
+        if session is None or session.token.ends <= now:
+            return None
+        entry = session.token.entry
+        if entry.num_uses or (entry.bound_cidrs and not address_allowed(entry, request.remote_address)):
+            return None
+        return session
 
-        since: the number of cached values that the transaction had used before this request.
-        """
-        stored, known, route = response.stored, cached.admitted.known, cached.admitted.route
-        if stored is None or response.data is None:
-            return
-        member = response.data[stored.name]
-        if isinstance(member, StoredJson) and len(member.text) > LARGE_RECORD_BYTES:
-            return  # cache hits are served without yielding
-        blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
-        ends = known.ends if stored.ends is None else min(known.ends, stored.ends)
-        key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
-        entry = CachedResponse(blank, stored.name, key, cached.audit_context, route.mount_type, ends)
-        txn.cache_put_result(_response_key(token, request), entry, since)
-
-    def find_responses(
-        self, requests: Sequence[Request], txn: Transaction, now: datetime
-    ) -> Sequence[CachedResponse | None]:
-        """Return the cached response for each request, or None on a miss."""
-        results: list[CachedResponse | None] = []
-        token, name = None, None
-        for request in requests:
-            cached: CachedResponse | None = None
-            if _is_cacheable(request):
-                if request.token != token:
-                    token, name = request.token, self.token_key(request.token)
-                cached = txn.cache_get(_response_key(name, request))
-            results.append(None if cached is None or cached.ends <= now else cached)
-        return results
-
-    def response_key(self, request: Request) -> Hashable:
-        """Return the response cache key of a read, or None if the read is not cacheable."""
-        return _response_key(self.token_key(request.token), request) if _is_cacheable(request) else None
+    def has_response(self, request: Request, lookup: CacheLookup) -> bool:
+        """Return whether a read is likely to be served from the cache. The response is looked up last, so that timing
+        reveals nothing about it to an unauthorized client."""
+        if not is_cacheable(request) or (session := self.find_session(request, lookup, LONG_AGO)) is None:
+            return False
+        return find_decision(request, lookup, session) is not None and lookup(_response_key(request)) is not None
 
     def token_key(self, token: str) -> Hashable:
-        """Return a token's cache key: its hash and, for a batch token, the identity of the keys that decrypt it."""
+        """Return the key of a token's session: its hash and, for a batch token, the identity of its keyring."""
         name = hashlib.sha256(token.encode(errors="surrogatepass")).digest()
         return (name, self._batch.fence) if token.startswith(BATCH_PREFIX) else name
+
+
+def find_decision(
+    request: Request, lookup: CacheLookup, session: Session, operation: Operation = Operation.READ
+) -> SharedDecision | None:
+    """Return the decision for a request's folder or else for its path. operation: the effective operation."""
+    if request.wrap_ttl_s:
+        return None
+    shared: SharedDecision | None = None
+    if operation is not Operation.LIST:
+        shared = lookup(_decision_key(session, request, operation, _folder(request.path)))
+    return shared or lookup(_decision_key(session, request, operation, request.path))
+
+
+def put_response(request: Request, txn: Transaction, cached: CachedDecision, response: Response, since: int) -> None:
+    """Cache the response to a read without parameters, if the engine marked it as cacheable.
+
+    since: the number of cached values that the transaction had used before the handler ran.
+    """
+    stored, route = response.stored, cached.admitted.route
+    if stored is None or response.data is None:
+        return
+    member = response.data[stored.name]
+    if isinstance(member, StoredJson) and len(member.text) > LARGE_RECORD_BYTES:
+        return  # cache hits are served without yielding
+    blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
+    key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
+    mount = route.view_prefix, route.mount_path, route.mount
+    txn.cache_put_result(_response_key(request), CachedResponse(blank, stored.name, key, mount, stored.ends), since)
+
+
+def find_response(request: Request, txn: Transaction, decision: SharedDecision, now: datetime) -> CachedResponse | None:
+    """Return the cached response to a read that `decision` admits, or None."""
+    cached: CachedResponse | None = txn.cache_get(_response_key(request))
+    if cached is None or cached.mount != decision.mount or (cached.ends is not None and cached.ends <= now):
+        return None
+    return cached
 
 
 def is_plain_read(request: Request) -> bool:
@@ -196,7 +303,8 @@ def is_plain_read(request: Request) -> bool:
     return not request.data and request.request_id is None and request.operation is Operation.READ
 
 
-def _is_cacheable(request: Request) -> bool:
+def is_cacheable(request: Request) -> bool:
+    """Return whether the response to a request may come from the cache."""
     return request.as_stored and is_plain_read(request) and not request.wrap_ttl_s
 
 
@@ -209,8 +317,8 @@ def _defaults(request: Request, route: Route) -> Mapping[str, Any] | None:
         return None
 
 
-def _decision_key(token: Hashable, request: Request, operation: Operation, path: str) -> Hashable:
-    return token, request.operation, operation, request.namespace, path, request.needs
+def _decision_key(session: Session, request: Request, operation: Operation, path: str) -> Hashable:
+    return session.decision_key, request.operation, operation, request.namespace, path, request.needs
 
 
 def _folder(path: str) -> str:
@@ -225,5 +333,5 @@ def _sibling(path: str, name: str) -> str:
     return _folder(path) + name
 
 
-def _response_key(token: Hashable, request: Request) -> Hashable:
-    return token, request.namespace, request.path, request.needs
+def _response_key(request: Request) -> Hashable:
+    return "response", request.namespace, request.path

@@ -6,6 +6,7 @@ _SEALED_NODE = "test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_t
 _AUDITED_SEAL = (f"tests/unit/core/test_core_audit.py::{_SEALED_NODE}",)
 _UNRECORDED = "tests/unit/core/test_core_audit.py::test_nothing_is_proposed_or_refused_before_a_device_has_the_decision"
 
+_SHARED = ("tests/property/core/test_core_shared_decisions.py::test_a_read_is_the_same_as_without_a_cache",)
 _KEPT = ("tests/property/core/test_core_decision_cache.py::test_nothing_outlives_what_allowed_it",)
 
 
@@ -37,10 +38,9 @@ MUTANTS = (
         "permissions_deny_is_ignored",
         "what a policy denies is allowed by a broader rule",
         "core/policy/acl.py",
-        "        for pattern, source in rules:\n            sources.setdefault(pattern, []).append(source)\n",
-        "        for pattern, source in rules:\n"
-        "            if Capability.DENY not in source.rule.capabilities:\n"
-        "                sources.setdefault(pattern, []).append(source)\n",
+        "        grouped.setdefault(pattern, []).append(rules)\n",
+        "        if Capability.DENY not in rules.capabilities:\n"
+        "            grouped.setdefault(pattern, []).append(rules)\n",
         _MODEL,
     ),
     Mutant(
@@ -92,10 +92,34 @@ MUTANTS = (
         (*_KEPT, *_MODEL),
     ),
     Mutant(
+        "permissions_decisions_are_shared_despite_templates",
+        "a user reads another user's secrets after their owner has read them",
+        "core/policy/store.py",
+        "rendered if any(rendered) else ()",
+        "()",
+        _SHARED,
+    ),
+    Mutant(
+        "permissions_decisions_are_shared_between_namespaces",
+        "a token is authorized by another namespace's policy of the same name",
+        "core/policy/store.py",
+        "grants = known.scope.uuid, is_root,",
+        "grants = is_root,",
+        _SHARED,
+    ),
+    Mutant(
+        "permissions_a_shared_decision_ignores_bound_cidrs",
+        "a token works outside its networks once another token has read the secret",
+        "core/reads/decision_cache.py",
+        " or (entry.bound_cidrs and not address_allowed(entry, request.remote_address))",
+        "",
+        _SHARED,
+    ),
+    Mutant(
         "permissions_a_secret_is_kept_although_it_was_changed",
         "readers go on being given the password of before a rotation",
         "storage/cache.py",
-        "            self._sealed.pop(key, None)\n",
+        "            self._drop_sealed(key)\n",
         "",
         _cache("records_that_are_kept_as_they_are_stored_follow_every_change"),
     ),

@@ -41,6 +41,7 @@ raft.log_tail: Log entries retained, also in memory, for lagging members; 100 to
 raft.election_timeout: How long a connected leader may be silent; 0.3s to 10s. Defaults to 2s, or a third of `seal.quorum_loss_grace` if that is less.
 raft.leader_lease: Whether the leader serves reads under a lease instead of contacting a quorum each time. Disable it if a hypervisor pauses machines.
 memory_lock: Whether to [lock memory](../operations/memory.md) against swapping. With `on`, the node does not start if it cannot.
+cache_size: The memory budget for cached tokens, policies, decisions and secret metadata, such as `512MiB`; at least 8MiB. See [limits](limits.md#caches).
 disk_reserve: The free disk space below which writes are rejected. `auto`, a size such as `1GiB`, or 0 for no reserve.
 snapshots.target: The destination of [scheduled snapshots](../operations/backup.md), a directory or `s3://bucket/prefix`.
 snapshots.interval: The time between scheduled snapshots; 10s to 366d.

@@ -31,6 +31,7 @@ from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Sealed, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch
+from holdfast.storage.cache import BUDGET_BYTES
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
@@ -68,6 +69,7 @@ class CoreNode:
         methods: Sequence[Engine] = (),
         network: NetworkGuard | None = None,
         longest_ttl_s: int = LONGEST_TTL_S,
+        cache_bytes: int = BUDGET_BYTES,
         check_disk_space: Callable[[], None] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
@@ -103,6 +105,7 @@ class CoreNode:
             lease_quotas=self.lease_quotas,
             network=network,
             longest_ttl_s=longest_ttl_s,
+            cache_bytes=cache_bytes,
             check_disk_space=check_disk_space,
             check_side_effects=check_side_effects,
             waited_s=lambda: self.waited_s,

@@ -293,5 +293,6 @@ async def test_a_policy_that_a_thread_is_at_when_the_node_is_sealed_is_not_kept(
 
     node, _ = await with_policy("#" * 20_000 + "\n" + "".join(rule(f"a/{number}", "read") for number in range(600)))
     monkeypatch.setattr(asyncio, "to_thread", sealed_meanwhile)
-    await policies.acl(Transaction(node.consensus, node.barrier), ROOT, ["app"])
-    assert [*policies._rules, *policies._sets] == []
+    acl = await policies.acl(Transaction(node.consensus, node.barrier), ROOT, ["app"])
+    assert acl.capabilities("a/1") == {"read"}
+    assert not policies._compiled

@@ -11,10 +11,11 @@ import yaml
 
 from holdfast.cluster.raft.timing import Limits
 from holdfast.cluster.seal.providers.credentials import Pkcs11Credentials
-from holdfast.server.config import Address, ConfigError, disk_reserve_bytes, parse_address, raft_timing
+from holdfast.server.config import Address, ConfigError, cache_bytes, disk_reserve_bytes, parse_address, raft_timing
 from holdfast.server.config_file import load, parse
 from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.preflight import check
+from holdfast.storage.cache import BUDGET_BYTES
 
 NOW = datetime.datetime.now(datetime.UTC)
 FILE = Path("/etc/holdfast/node.yaml")
@@ -400,6 +401,14 @@ def test_a_raft_section_that_cannot_be_used_is_refused_by_field(section: dict[st
 def test_the_disk_reserve_is_a_size_or_found_by_the_node(given: str | int, reserve_bytes: int | None) -> None:
     assert disk_reserve_bytes(parse(yaml.safe_dump(good()), FILE)) is None
     assert disk_reserve_bytes(parse(yaml.safe_dump({**good(), "disk_reserve": given}), FILE)) == reserve_bytes
+
+
+def test_the_cache_size_has_a_default_and_a_minimum() -> None:
+    assert cache_bytes(parse(yaml.safe_dump(good()), FILE)) == BUDGET_BYTES
+    assert cache_bytes(parse(yaml.safe_dump({**good(), "cache_size": "1GiB"}), FILE)) == 1 << 30
+    for given in ("much", "1MiB", 0):
+        with pytest.raises(ConfigError, match="cache_size"):
+            parse(yaml.safe_dump({**good(), "cache_size": given}), FILE)
 
 
 @pytest.mark.parametrize("given", ["much", "-1GiB", -1, 1.5, "", "5 parsecs", True])

@@ -8,7 +8,7 @@ import pytest
 from holdfast.client.local_node import free_ports
 from holdfast.proto.errors import StorageFailed
 from holdfast.server import lifecycle
-from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, TlsFiles
+from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, TlsFiles, cache_bytes
 from holdfast.server.exits import EXIT_FATAL
 from holdfast.server.node import Node
 from holdfast.server.pki import create_ca, issue_node
@@ -38,7 +38,7 @@ async def test_a_node_asked_to_stop_before_it_has_started_stops_in_order(config:
     stopping = asyncio.Event()
     stopping.set()
     node = Node(config)
-    assert await lifecycle._run_to_the_end(node, stopping) == 0
+    assert await lifecycle._run_to_the_end(node, stopping, cache_bytes(config)) == 0
     Node(config)._held.close()  # the folder is free again
 
 
@@ -51,7 +51,7 @@ async def test_a_fatal_error_while_the_node_stops_ends_it_without_closing_the_bo
         await asyncio.Event().wait()
 
     node._hand_over = hand_over  # type: ignore[method-assign]
-    running = asyncio.create_task(lifecycle._run_to_the_end(node, stopping))
+    running = asyncio.create_task(lifecycle._run_to_the_end(node, stopping, cache_bytes(config)))
     stopping.set()
     async with asyncio.timeout(30):
         assert await running == EXIT_FATAL

@@ -214,7 +214,7 @@ async def test_records_that_are_settled_are_left_out_of_the_batch_and_those_read
 
 
 async def test_values_are_bounded_and_records_watched_for_as_long_as_somebody_relies_on_them() -> None:
-    world = World(values_max=8)
+    world = World(budget_bytes=10_000)
     held = world.begin()
     await held.parsed("shared/held", world.note)
     for number in range(100):

@@ -1,0 +1,57 @@
+"""Schedules Python's cycle collector so that its pauses do not grow with the caches.
+
+Python starts a collection when allocations exceed deallocations. A full cache frees one object for each that it
+allocates, so the young generation grows to the size of the cache, and its eventual collection can outlast an election
+timeout. A timer keeps that generation small instead. The oldest generation holds the caches, whose objects are freed by
+reference counting, so it is collected only when the heap has grown by more than the caches can explain.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+
+YOUNG_INTERVAL_S = 0.2
+"""The time between collections of the young generations."""
+
+HEAP_CHECK_INTERVALS = 50
+"""The number of those collections between two checks of the heap's size."""
+
+_YOUNG_OBJECTS_MAX = 20_000
+"""The growth of the young generation that starts a collection between two timer ticks."""
+
+_BLOCK_BYTES = 48
+"""A low estimate of the average size of a cached object."""
+
+_NEVER = 2**31 - 1
+
+
+class GarbageCollector:
+    """Decides when to collect. cache_bytes: the memory budget of the caches."""
+
+    def __init__(self, cache_bytes: int) -> None:
+        self._cache_blocks = cache_bytes // _BLOCK_BYTES
+        self._blocks_max = self._next_limit()
+        self._steps = 0
+
+    def start(self) -> None:
+        """Replace Python's schedule for the rest of the process. Call this in the event loop, after startup."""
+        gc.set_threshold(_YOUNG_OBJECTS_MAX, 0, _NEVER)
+        self._tick()
+
+    def step(self) -> None:
+        """Collect the young generations, or all of them if the heap has outgrown its limit."""
+        self._steps += 1
+        if self._steps % HEAP_CHECK_INTERVALS or sys.getallocatedblocks() <= self._blocks_max:
+            gc.collect(1)
+        else:
+            gc.collect()
+            self._blocks_max = self._next_limit()
+
+    def _tick(self) -> None:
+        asyncio.get_running_loop().call_later(YOUNG_INTERVAL_S, self._tick)
+        self.step()
+
+    def _next_limit(self) -> int:
+        return 2 * sys.getallocatedblocks() + self._cache_blocks

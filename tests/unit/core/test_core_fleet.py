@@ -1,0 +1,86 @@
+"""The work that a fleet of tokens causes, in compilations, policy evaluations and record reads."""
+
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from support.core_node import CoreNode
+from support.other_engines import DoorMethod
+
+from holdfast.core.mounts import engine as mounts
+from holdfast.core.namespaces import engine as namespaces
+from holdfast.core.policy import store
+from holdfast.core.policy.acl import Acl
+from holdfast.proto.errors import PermissionDenied, Unauthenticated
+
+
+def count(target: Any, name: str) -> Any:
+    return patch.object(target, name, autospec=True, side_effect=getattr(target, name))
+
+
+async def create_fleet(pattern: str, names: list[str], **more: Any) -> tuple[CoreNode, list[str]]:
+    """Return a node and a token for each name. Each token has its own entity, and the policies p0 and default."""
+    node = await CoreNode(methods=[DoorMethod()], **more).bootstrap()
+    await node.ask("update", "sys/auth/door", {"type": "door"})
+    accessor = (await node.ask("read", "sys/auth"))["door/"]["accessor"]
+    pattern = pattern.replace("NAME", f"{{{{identity.entity.aliases.{accessor}.name}}}}")
+    await node.ask("update", "sys/policies/acl/p0", {"policy": f'path "{pattern}" {{ capabilities = ["read"] }}'})
+    for name in names:
+        await node.ask("update", f"secret/data/{name}/x", {"data": {"of": name}})
+    return node, [await node.token_by(f"auth/door/login/{name}", token="") for name in names]
+
+
+async def test_each_policy_is_compiled_once_for_all_sets_that_contain_it() -> None:
+    node, _ = await create_fleet("secret/*", ["a"])
+    for name in "abcd":
+        await node.ask("update", f"sys/policies/acl/{name}", {"policy": 'path "secret/*" { capabilities = ["read"] }'})
+    tokens = [await node.token_by("auth/token/create", {"policies": [a, b]}) for a in "ab" for b in "cd"]
+    with count(store, "_compile") as compile_policy:
+        for token in tokens:
+            await node.ask("read", "secret/data/a/x", token=token)
+    assert sorted(call.args[0] for call in compile_policy.call_args_list) == ["a", "b", "c", "d", "default"]
+
+
+async def test_tokens_with_equal_policies_share_decisions_and_responses() -> None:
+    node, tokens = await create_fleet("secret/*", ["a", "b", "c"])
+    for token in tokens:
+        await node.ask("read", "auth/token/lookup-self", token=token)
+    for _ in range(3):
+        await node.ask("read", "secret/data/a/x", token=tokens[0], as_stored=True)
+    await node.ask("update", "auth/token/revoke", {"token": tokens[0]})
+    with count(Acl, "decide") as decide, patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
+        for token in tokens[1:]:
+            assert (await node.ask("read", "secret/data/a/x", token=token, as_stored=True))["data"]
+    assert (decide.call_count, get.call_count) == (0, 0)
+    with pytest.raises(Unauthenticated):
+        await node.ask("read", "secret/data/a/x", token=tokens[0], as_stored=True)
+
+
+async def test_tokens_whose_templates_render_differently_share_no_decision() -> None:
+    node, (ann, bob) = await create_fleet("secret/data/NAME/*", ["ann", "bob"])
+    for _ in range(3):
+        await node.ask("read", "secret/data/ann/x", token=ann, as_stored=True)
+        await node.ask("read", "secret/data/bob/x", token=bob, as_stored=True)
+        with pytest.raises(PermissionDenied):
+            await node.ask("read", "secret/data/ann/x", token=bob, as_stored=True)
+
+
+def test_no_cached_decision_can_be_for_a_path_that_the_decision_key_ignores() -> None:
+    name = store._IDENTITY_MOUNT.removesuffix("/")
+    assert name in mounts.RESERVED
+    assert name in namespaces.RESERVED
+
+
+async def test_reading_many_secrets_does_not_evict_tokens() -> None:
+    node, tokens = await create_fleet("secret/*", list("abcdefgh"), cache_bytes=250_000)
+    for number in range(300):
+        await node.ask("update", f"secret/data/many/{number}", {"data": {}})
+    for token in tokens:
+        await node.ask("read", "secret/data/a/x", token=token)
+    for number in range(300):
+        await node.ask("read", f"secret/data/many/{number}", as_stored=True)
+    assert node.core._cache.size_bytes <= 250_000
+    with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
+        for token in tokens:
+            await node.ask("read", "secret/data/a/x", token=token)
+    assert get.call_count == 1 + len(tokens), "the evicted metadata once, and the data for each read"

@@ -1,0 +1,19 @@
+"""The garbage collector's schedule."""
+
+import gc
+import sys
+from unittest.mock import call, patch
+
+from holdfast.server.garbage_collector import HEAP_CHECK_INTERVALS, GarbageCollector
+
+
+def test_the_oldest_generation_is_collected_only_when_the_heap_outgrows_the_caches() -> None:
+    with patch.object(sys, "getallocatedblocks", return_value=1000) as blocks, patch.object(gc, "collect") as collect:
+        collector = GarbageCollector(cache_bytes=480_000)
+        for heap_blocks, full_collections in ((11_000, 0), (13_000, 1), (30_000, 0), (40_000, 1)):
+            blocks.return_value = heap_blocks
+            collect.reset_mock()
+            for _ in range(2 * HEAP_CHECK_INTERVALS):
+                collector.step()
+            assert collect.call_args_list.count(call()) == full_collections
+            assert collect.call_args_list.count(call(1)) == 2 * HEAP_CHECK_INTERVALS - full_collections
