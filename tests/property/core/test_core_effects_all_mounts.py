@@ -287,3 +287,15 @@ async def test_why_denied_recognizes_other_spellings_and_sudo() -> None:
     await token_with(node, no_admin + rule("sys/auth/*", '["read"]'))
     assert (await why_denied(node, "update", "auth/approle/role/web", {"policies": "Admin"}))["reason"] == "parameter"
     assert (await why_denied(node, "read", "sys/auth/approle"))["reason"] == "missing_sudo"
+
+
+async def test_a_cached_read_by_id_obeys_a_rule_on_the_new_name() -> None:
+    node = await _node()
+    path = f"identity/entity/id/{(await node.ask('update', 'identity/entity', {'name': 'bob'}))['id']}"
+    token = await token_with(node, rule("identity/entity/id/*") + rule("identity/entity/name/admin", DENY))
+    for _ in range(3):
+        await node.ask("read", path, token=token)
+    await node.ask("update", path, {"name": "admin"})
+    for _ in range(3):
+        with pytest.raises(PermissionDenied, match=r"entity\.read"):
+            await node.ask("read", path, token=token)
