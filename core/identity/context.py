@@ -12,6 +12,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table_in
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.names import sorted_names
 from holdfast.storage.feature_level import FeatureLevel
 
 IDENTITY_NAME = "identity"
@@ -40,6 +41,9 @@ class _SubView:
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
         return await self._view.list(f"{self._prefix}/{path}", after=after, limit=limit)
+
+    async def sorted_names(self, path: str) -> Sequence[str]:
+        return await sorted_names(self._view, f"{self._prefix}/{path}")
 
     async def feature_level(self) -> FeatureLevel:
         return await self._view.feature_level()

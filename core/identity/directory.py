@@ -27,9 +27,9 @@ from typing import TypeVar
 from uuid import UUID
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
-from holdfast.core.plugin import FeatureLevel, StorageView
+from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.names import all_names, scan
+from holdfast.core.plugin.names import Page, all_names, scan, select_names
 from holdfast.proto.errors import AlreadyExists, Corruption
 
 N = TypeVar("N", Entity, Group)
@@ -248,6 +248,10 @@ class Directory:
     def scan(self, kind: str, after: str) -> AsyncGenerator[str, None]:
         """Yield the keys directly below a prefix such as `entity`, in storage order."""
         return scan(self._view, kind, after)
+
+    async def select(self, ctx: HandlerContext, kind: str) -> Page:
+        """Return the page of the keys directly below a prefix that a list request selects."""
+        return await select_names(ctx, self._view, kind)
 
     async def named_by(self, kind: str, key: str) -> str:
         """Return the ID in an index entry, or ""."""

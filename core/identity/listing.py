@@ -31,7 +31,7 @@ async def by_id(
 
     kind: the prefix in the store. find: loads the record for an ID.
     """
-    page = await select_page(ctx, lambda after: store.scan(kind, after))
+    page = await store.select(ctx, kind)
     key_info = {id_: info(id_, record) async for id_ in paced(page.keys) if (record := await find(id_)) is not None}
     return _respond(ctx, page, {"keys": list(key_info), "key_info": key_info}, what)
 

@@ -38,7 +38,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.effects import with_effects
-from holdfast.core.plugin.names import PAGING, Limit, paced, scan, select_page
+from holdfast.core.plugin.names import PAGING, Limit, paced, select_names
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -292,7 +292,7 @@ async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _list(ctx: HandlerContext, tree: StorageView) -> Response:
     _, view = _txn_and_view(tree)
     prefix = _prefix(ctx)
-    page = await select_page(ctx, lambda after: scan(view, f"entry/{prefix}" if prefix else "entry", after))
+    page = await select_names(ctx, view, f"entry/{prefix}" if prefix else "entry")
     if not page.keys and not ctx.data["after"]:
         raise NotFound("there are no leases under this prefix")
     complete = ctx.data["limit"] is None and not ctx.data["after"]

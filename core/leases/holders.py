@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.scope import scope_of_local
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.tokens.lineage import load_valid_token
 from holdfast.storage.transaction import Transaction
 
@@ -38,8 +38,8 @@ class Holders:
     async def _auth_methods(self, tokens: str) -> frozenset[str]:
         """Return the auth method UUIDs of the namespace with this token prefix; empty if the namespace was deleted."""
         if tokens not in self._mounted:
-            record = await self._txn.get(scope_of_local(tokens).shared(MOUNTS_NAME))
-            self._mounted[tokens] = frozenset() if record is None else MountTable.decode(record).auth_uuids
+            table = await find_mount_table(self._txn, scope_of_local(tokens))
+            self._mounted[tokens] = frozenset() if table is None else table.auth_uuids
         return self._mounted[tokens]
 
 

@@ -24,6 +24,8 @@ from holdfast.core.mounts.table import (
     Mount,
     MountConfig,
     MountTable,
+    check_table_size,
+    mount_table_in,
     new_mount,
 )
 from holdfast.core.namespaces.records import check_no_namespace
@@ -43,11 +45,15 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.forms import Options
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
 
-MOUNTS_MAX = 1000
+MOUNTS_MAX = 10_000
 """The maximum number of secrets engines and auth methods in a namespace."""
+
+MOUNTS_MAX_AT_LEVEL_1 = 1000
+"""0.2.0 stores three times as many bytes for each mount, and could not rewrite a much larger table."""
 
 RESERVED = ("sys", "auth", "audit", "cubbyhole", "identity")
 """First path segments that a secrets engine cannot use."""
@@ -157,12 +163,16 @@ class MountsEngine:
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         path, settings = _parse_target(ctx)
         await check_no_namespace(view, path)
-        table = await _load_table(view)
+        table = await mount_table_in(view)
         if path == TOKEN_PATH:
             raise InvalidArgument("the token auth method is built in and cannot be changed", field="path")
         mount = self._tune(ctx, table, path) if settings else self._enable(ctx, table, path)
         await self._check_lockout(view, mount)
-        _store_table(view, table, {**table.mounts, path: mount})
+        if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
+            (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
+        record = MountTable({**table.mounts, path: mount}, table.dropping).encode()
+        check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
+        view.put(MOUNTS_NAME, record)
         return Response()
 
     async def _check_lockout(self, view: StorageView, mount: Mount) -> None:
@@ -212,7 +222,8 @@ class MountsEngine:
         mount = msgspec.structs.replace(
             mount, config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s)
         )
-        if any(mount.accessor == other.accessor for other in table.mounts.values()):
+        suffix = mount.accessor.rpartition("_")[2]
+        if any(other.uuid.startswith(suffix) and other.accessor == mount.accessor for other in table.mounts.values()):
             raise Conflict("the generated mount accessor is already in use: retry the request")
         return mount
 
@@ -253,7 +264,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     kind = Kind.AUTH if ctx.path == "auth" else Kind.SECRET
     mounts = {
         path.removeprefix(_BASE[kind]): _to_response(mount)
-        for path, mount in (await _load_table(view)).mounts.items()
+        async for path, mount in paced((await mount_table_in(view)).mounts.items())
         if mount.kind is kind
     }
     if kind is Kind.SECRET:
@@ -265,7 +276,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     path, settings = _parse_target(ctx)
-    mount = _TOKEN if path == TOKEN_PATH else _get_mount(await _load_table(view), path)
+    mount = _TOKEN if path == TOKEN_PATH else _get_mount(await mount_table_in(view), path)
     if settings:
         config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s)
         return Response(data={"description": mount.description, "options": mount.options or None, **config})
@@ -274,7 +285,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
     path, settings = _parse_target(ctx)
-    return settings or path in (await _load_table(view)).mounts
+    return settings or path in (await mount_table_in(view)).mounts
 
 
 async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
@@ -284,7 +295,7 @@ async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
     if path == TOKEN_PATH:
         raise InvalidArgument("the token auth method is built in and cannot be disabled", field="path")
     _checked_kind(ctx, path)
-    table = await _load_table(view)
+    table = await mount_table_in(view)
     mounts = dict(table.mounts)
     mount = mounts.pop(path, None)
     if mount is not None:  # as in Vault, disabling a missing mount succeeds
@@ -295,7 +306,7 @@ async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
 async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     source, target = (_path(ctx.data[name], name) for name in ("from", "to"))
     await check_no_namespace(view, target)
-    table = await _load_table(view)
+    table = await mount_table_in(view)
     mounts = dict(table.mounts)
     mount = mounts.pop(source, None)
     if mount is None:
@@ -315,7 +326,7 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
 async def _move_status(ctx: HandlerContext, view: StorageView) -> Response:
     """Report the status of a move. A move is a single write, so it is always complete; its ID is the mount's UUID."""
     migration_id = ctx.fields["migration_id"]
-    for path, mount in (await _load_table(view)).mounts.items():
+    for path, mount in (await mount_table_in(view)).mounts.items():
         if mount.uuid == migration_id:
             moved = {"source_mount": "", "target_mount": path, "status": "success"}
             return Response(data={"migration_id": migration_id, "migration_info": moved})
@@ -387,10 +398,6 @@ def _store_table(
     view: StorageView, table: MountTable, mounts: Mapping[str, Mount], dropping: Sequence[str] | None = None
 ) -> None:
     view.put(MOUNTS_NAME, MountTable(mounts, table.dropping if dropping is None else dropping).encode())
-
-
-async def _load_table(view: StorageView) -> MountTable:
-    return MountTable.decode(await view.get(MOUNTS_NAME))
 
 
 def _to_response(mount: Mount) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
+from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -162,7 +162,7 @@ class _Policies:
 
 
 async def _mount_accessors(view: StorageView) -> set[str]:
-    mounts = MountTable.decode(await view.get(MOUNTS_NAME)).mounts
+    mounts = (await mount_table_in(view)).mounts
     return {mount.accessor for mount in mounts.values()}
 
 

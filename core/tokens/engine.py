@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.identity import identity_prefix, refresh_groups
 from holdfast.core.logins.token_issue import bounds
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
+from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.plugin import (
     Duration,
     Engine,
@@ -88,10 +88,8 @@ async def apply_auth_method_limits(
 async def _current_login(
     ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Engine]
 ) -> tuple[Login, Mount] | None:
-    record = await tree.get(scope.shared(MOUNTS_NAME)) if entry.mount else None
-    if record is None:
-        return None
-    mount = next((mount for mount in MountTable.decode(record).mounts.values() if mount.uuid == entry.mount), None)
+    table = await find_mount_table(tree, scope) if entry.mount else None
+    mount = None if table is None else table.by_uuid.get(entry.mount)
     hook = _renewal_hook(ctx, methods.get(mount.type)) if mount is not None else None
     if mount is None or hook is None:
         return None

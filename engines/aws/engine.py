@@ -28,7 +28,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import usernames
-from holdfast.core.plugin.helpers.due_index import AGAIN_S, do_first_due, due_at, succeeds
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -125,6 +125,7 @@ class AwsEngine:
         "static-roles/{name}",
     )
     period_s = 10
+    work_folders = (DUE,)
 
     def __init__(self, cloud: AwsClient | None = None) -> None:
         self._cloud = cloud or AwsClient()

@@ -28,7 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
-from holdfast.core.plugin.helpers.due_index import do_first_due
+from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -112,6 +112,7 @@ class GcpEngine:
         "static-account/{name}/token",
     )
     period_s = 10
+    work_folders = (DUE,)
 
     def __init__(self, google: GoogleClient | None = None, make_key: Callable[[], str] = new_key) -> None:
         self._google = google or GoogleClient()

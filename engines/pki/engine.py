@@ -103,6 +103,7 @@ class PkiEngine:
         "tidy-status",
     )
     period_s = 30.0
+    work_folders = ("",)
     revokes_in_view = True
     deferrable_folder = "certs"
 

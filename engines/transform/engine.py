@@ -23,7 +23,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
-from holdfast.core.plugin.helpers.due_index import first_due
+from holdfast.core.plugin.helpers.due_index import DUE, first_due
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
@@ -141,6 +141,7 @@ class TransformEngine:
         "validate/{role}",
     )
     period_s = 60.0
+    work_folders = ("gone", DUE)
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (

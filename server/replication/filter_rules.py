@@ -5,6 +5,7 @@ that are sent. Data whose path the rules do not know yet therefore stays at the 
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Collection
 from dataclasses import dataclass
@@ -17,9 +18,16 @@ from holdfast.cluster.replication.records import Filter, Mode
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import Namespace, stored_namespaces
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 
 _MOUNTS, _NAMESPACES = "shared/mount", "shared/ns"
+
+ENTRIES_MAX = 1000
+"""The maximum number of namespaces, and of mounts in one namespace, while a filter is set. Each change to a table also
+recomputes and rewrites every filter, which has a rule for each mount and namespace that it sends."""
+
+_TARGETS_PER_TURN = 200
 
 
 @dataclass(frozen=True)
@@ -45,7 +53,8 @@ class Layout:
     mount_containers: the prefix of each namespace's mounts, by the namespace's path.
     dropping: the prefixes of removed mounts and namespaces whose records are still being deleted.
     revision: of the latest change to a table.
-    loaded: the paths of the namespaces whose mount table this cluster has."""
+    loaded: the paths of the namespaces whose mount table this cluster has.
+    largest_table: the number of entries in the largest table."""
 
     targets: tuple[Target, ...]
     namespace_container: bytes
@@ -53,33 +62,44 @@ class Layout:
     dropping: frozenset[bytes]
     revision: int
     loaded: frozenset[str]
+    largest_table: int = 0
 
     def paths_of(self, prefixes: Collection[bytes]) -> list[str]:
         """Return the present paths of the targets with these prefixes."""
         return [target.path for target in self.targets if target.prefix in prefixes]
 
 
-async def load_layout(txn: Transaction) -> Layout:
-    """Read the namespace table and all mount tables. Raises Corruption."""
+async def load_layout(txn: Transaction, *, yielding: bool = False) -> Layout:
+    """Read the namespace table and all mount tables. Raises Corruption.
+
+    yielding: let the event loop run meanwhile, so that the tables may be from different moments."""
     namespaces, namespace_container = await stored_namespaces(txn), txn.physical(_NAMESPACES)
     targets: list[Target] = []
     containers: dict[str, bytes] = {}
     loaded: set[str] = set()
     dropping = list(namespaces.dropping)
+    largest_table = len(namespaces.by_path)
+
+    async def add(target: Target) -> None:
+        targets.append(target)
+        if yielding and len(targets) % _TARGETS_PER_TURN == 0:
+            await asyncio.sleep(0)
+
     for path in ("", *namespaces.by_path):
         scope = namespaces.scope(path) or ROOT
         containers[path] = txn.physical(f"{_NAMESPACES}/{scope.uuid}/mount" if path else _MOUNTS)
         if path:
             prefix = txn.physical(f"{_NAMESPACES}/{scope.uuid}")
-            targets.append(Target(path, prefix, namespace_container, namespaces.by_path[path]))
+            await add(Target(path, prefix, namespace_container, namespaces.by_path[path]))
         record = await txn.get(scope.shared(MOUNTS_NAME))
         if record is None:
             continue  # a filter excluded the namespace from this cluster before it was promoted
         table = MountTable.decode(record)
         loaded.add(path)
+        largest_table = max(largest_table, len(table.mounts))
         dropping += table.dropping
         for name, mount in table.mounts.items():
-            targets.append(Target(path + name, txn.physical(mount.records(scope)), containers[path], mount))
+            await add(Target(path + name, txn.physical(mount.records(scope)), containers[path], mount))
     return Layout(
         targets=tuple(targets),
         namespace_container=namespace_container,
@@ -87,7 +107,17 @@ async def load_layout(txn: Transaction) -> Layout:
         dropping=frozenset(map(txn.physical, dropping)),
         revision=max(txn.revisions.values()),
         loaded=frozenset(loaded),
+        largest_table=largest_table,
     )
+
+
+def check_filterable(layout: Layout) -> None:
+    """Raise FailedPrecondition if a table has too many entries for a cluster with paths filters."""
+    if layout.largest_table > ENTRIES_MAX:
+        raise FailedPrecondition(
+            f"a cluster with paths filters can have at most {ENTRIES_MAX} namespaces, and {ENTRIES_MAX} mounts in each"
+            " namespace: remove some of them, or replicate without filters"
+        )
 
 
 def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:

@@ -19,6 +19,7 @@ from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.replication.filter_rules import (
     Layout,
+    check_filterable,
     excluded_targets,
     load_layout,
     replace_filter,
@@ -65,6 +66,8 @@ class PathFilters:
             raise InvalidArgument(
                 "paths must contain only mounts or namespaces, spelled as they are listed", field="paths"
             )
+        if allow or wanted:
+            check_filterable(layout)
         named = tuple(targets[path].prefix for path in wanted if path in targets)
         new = replace_filter(old, Filter(allow=allow, named=named, paths=() if allow else wanted), layout)
         new = await self._for_feature_level(new)
@@ -138,6 +141,8 @@ class PathFilters:
             after = await load_layout(Transaction(_Overlay(self._consensus, batch), self._barrier()))
         except Corruption:  # of the batch, which is no reason to stop this node
             raise FailedPrecondition("the write contains a mount or namespace table that cannot be read") from None
+        if after.largest_table > before.largest_table:
+            check_filterable(after)
         if secondary in filters:
             _check_unchanged(filters[secondary], before, after)
         created = {target.prefix for target in after.targets} - {target.prefix for target in before.targets}
@@ -165,7 +170,7 @@ class PathFilters:
         return chosen if level >= FeatureLevel.V0_3 else replace(chosen, version=b"", base=None, added=())
 
     async def _layout(self) -> Layout:
-        return await load_layout(Transaction(self._consensus, self._barrier()))
+        return await load_layout(Transaction(self._consensus, self._barrier()), yielding=True)
 
     async def _load_table_keys(self) -> frozenset[bytes]:
         """Return the physical keys of the namespace table and of all mount tables."""

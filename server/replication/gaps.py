@@ -12,6 +12,7 @@ from holdfast.core.background.garbage_collection import scopes_after
 from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_PATH
+from holdfast.core.plugin.names import paced
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
@@ -54,7 +55,7 @@ async def find_gaps(consensus: Consensus, barrier: Barrier) -> Gaps:
             paths.append(scope.path)
             prefixes |= {scope.everything[0], TABLE_PATH}
             continue
-        for path, mount in MountTable.decode(record).mounts.items():
+        async for path, mount in paced(MountTable.decode(record).mounts.items()):
             if not mount.local and not await txn.list(mount.records(scope), limit=1):
                 paths.append(scope.path + path)
                 prefixes |= {mount.records(scope), scope.shared(MOUNTS_NAME)}

@@ -94,7 +94,7 @@ class Readiness:
         records, undecryptable = await self._decrypt_all()
         problems = [f"{undecryptable} of {records} records cannot be decrypted"] if undecryptable else []
         try:
-            if "" not in (await load_layout(Transaction(self._raft, self._barrier()))).loaded:
+            if "" not in (await load_layout(Transaction(self._raft, self._barrier()), yielding=True)).loaded:
                 problems.append("the mount table is missing")
         except Corruption:
             problems.append("a mount table or the namespace table cannot be loaded")

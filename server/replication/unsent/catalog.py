@@ -12,6 +12,7 @@ from holdfast.core.background.garbage_collection import scopes_after
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
+from holdfast.core.plugin.names import paced
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.server.replication.unsent import credentials, revocations, tables
@@ -55,7 +56,7 @@ class Catalog:
             for path, namespace in self._namespaces.by_path.items():
                 self._scopes[namespace.uuid] = Scope(namespace.id, namespace.uuid, path)
         self._scopes |= {scope.uuid: scope for scope in await scopes_after(txn, None, NAMESPACES_MAX + 1)}
-        for uuid, scope in self._scopes.items():
+        async for uuid, scope in paced(self._scopes.items()):
             ours, present = self._retained.value(scope.shared(MOUNTS_NAME)), await txn.get(scope.shared(MOUNTS_NAME))
             for stored, found in ((ours, self._retained_tables), (present, self._present_tables)):
                 if stored is not None:

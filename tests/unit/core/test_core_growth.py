@@ -1,5 +1,6 @@
 """Idle mounts and namespaces cause no reads, and large tables and group memberships need feature level 2."""
 
+import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -10,7 +11,9 @@ from support.feature_levels import set_level
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.identity import membership
+from holdfast.core.mounts import engine as mounts_engine
 from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import TABLE_BYTES_MAX, MountTable, new_mount
 from holdfast.core.namespaces import engine as namespaces_engine
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -135,3 +138,46 @@ async def test_more_groups_need_feature_level_2(monkeypatch: pytest.MonkeyPatch)
         await node.ask("update", "identity/group", members)
     await set_level(node, FeatureLevel.V0_3)
     await node.ask("update", "identity/group", members)
+
+
+async def test_more_mounts_need_feature_level_2(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mounts_engine, "MOUNTS_MAX_AT_LEVEL_1", 1)
+    node = await CoreNode().bootstrap()
+    await set_level(node, min(FeatureLevel))
+    await node.ask("update", "sys/mounts/secret/tune", {"description": "tuning adds no mount"})
+    with pytest.raises(FailedPrecondition, match="over 1 mounts needs feature level 2"):
+        await node.ask("update", "sys/mounts/more", {"type": "kv"})
+    await set_level(node, FeatureLevel.V0_3)
+    await node.ask("update", "sys/mounts/more", {"type": "kv"})
+
+
+def test_the_maximum_number_of_mounts_fits_in_a_table() -> None:
+    created, options = "2030-01-01T00:00:00.123456Z", {"version": "2"}
+    mount = new_mount(
+        engine="kv", created=created, options=options, description="d" * 20, random_bytes=secrets.token_bytes
+    )
+    mounts = {f"teams/team-{number}/kv/": mount for number in range(mounts_engine.MOUNTS_MAX)}
+    assert len(MountTable(mounts).encode()) <= TABLE_BYTES_MAX
+
+
+async def test_a_full_table_rejects_new_entries_and_allows_removals(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/namespaces/old")
+    monkeypatch.setattr("holdfast.core.mounts.table.TABLE_BYTES_MAX", 10)
+    for path, data in (("sys/mounts/new", {"type": "kv"}), ("sys/namespaces/new", {})):
+        with pytest.raises(FailedPrecondition, match="size limit of 10 bytes"):
+            await node.ask("update", path, data)
+    await node.ask("delete", "sys/mounts/secret")
+    await node.ask("delete", "sys/namespaces/old")
+
+
+async def test_enabling_a_mount_decodes_the_table_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    node, decode, decoded = await CoreNode().bootstrap(), MountTable.decode, list[bytes]()
+
+    def counted(record: bytes) -> MountTable:
+        decoded.append(record)
+        return decode(record)
+
+    monkeypatch.setattr(MountTable, "decode", counted)
+    await node.ask("update", "sys/mounts/new", {"type": "kv"})
+    assert len(decoded) == 1

@@ -266,3 +266,19 @@ async def test_a_filter_stored_by_0_2_0_learns_its_paths() -> None:
         await london.ask("delete", "sys/mounts/kv")
         await london.enable_kv("kv")
         assert await both.received() == set(MOUNTS) - {"kv/"}
+
+
+@virtual
+async def test_tables_have_a_lower_limit_while_a_filter_is_set() -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("holdfast.server.replication.filter_rules.ENTRIES_MAX", 3)
+        async with sites() as both:
+            await both.set_filter("kv")
+            for path, data in (("sys/namespaces/d", {}), ("sys/mounts/more", KV)):
+                with pytest.raises(FailedPrecondition, match="with paths filters can have at most 3"):
+                    await both.london.ask("update", path, data)
+            await both.london.ask("update", "c/sys/mounts/more", KV)
+            await both.set_filter()
+            await both.london.ask("update", "sys/namespaces/d")
+            with pytest.raises(FailedPrecondition, match="with paths filters can have at most 3"):
+                await both.set_filter("kv")
