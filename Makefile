@@ -24,7 +24,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
+.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -112,6 +112,9 @@ bench-consensus: dev ## measure consensus alone: writes, reads, failover, writes
 
 bench-stalls: dev ## measure how long the most expensive requests block the event loop
 	@$(BIN)/python -m holdfast.benchmarks stalls
+
+bench-fleet: dev ## compare a fleet with Vault (FLEET=options), and write the Fleet section of benchmarks/RESULTS.md
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet $(FLEET) --write benchmarks/RESULTS.md
 
 bench-results: dev ## measure every workload on SERVERS in ROUNDS=5, then SECRETS=100000, and write benchmarks/RESULTS.md
 	@mkdir -p bench-reports

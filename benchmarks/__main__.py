@@ -8,6 +8,7 @@ import sys
 import click
 
 from holdfast.benchmarks.consensus import consensus
+from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.overload import overload
 from holdfast.benchmarks.replication import replication
 from holdfast.benchmarks.requests import requests
@@ -23,6 +24,7 @@ def main() -> None:
 
     \b
     Examples:
+      holdfast-bench fleet
       holdfast-bench run
       holdfast-bench run get put --server holdfast --server holdfast@4d218e3
       holdfast-bench scale --secrets 100000
@@ -34,6 +36,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # nodes and folders are cleaned up
 
 
+main.add_command(fleet)
 main.add_command(run)
 main.add_command(scale)
 main.add_command(results)

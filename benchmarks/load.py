@@ -50,6 +50,18 @@ class LoadResult:
         """The number of requests that were rejected, got no response, or got a wrong response."""
         return sum(self.failures.values())
 
+    def __add__(self, other: LoadResult) -> LoadResult:
+        """Combine the results of two consecutive runs."""
+        return LoadResult(
+            self.operations + other.operations,
+            self.secrets + other.secrets,
+            Counter(self.failures) + Counter(other.failures),
+            self.wall_s + other.wall_s,
+            self.client_cpu_s + other.client_cpu_s,
+            self.latencies + other.latencies,
+            self.repeated + other.repeated,
+        )
+
 
 class _Run:
     """Tracks the in-flight requests on a set of connections. A lost connection is not reused."""

@@ -30,7 +30,12 @@ def threads_s(pids: Iterable[int]) -> dict[int, float]:
 
 def resident_mib(pids: Iterable[int]) -> float:
     """Return the resident memory of the processes and their children."""
-    return sum(_resident_kib(pid) for pid in family(pids)) / 1024
+    return sum(_status_kib(pid, "VmRSS") for pid in family(pids)) / 1024
+
+
+def anonymous_mib(pids: Iterable[int]) -> float:
+    """Return the resident memory of the processes and their children, without mapped files."""
+    return sum(_status_kib(pid, "RssAnon") for pid in family(pids)) / 1024
 
 
 def family(pids: Iterable[int]) -> list[int]:
@@ -54,6 +59,6 @@ def _clock(pid: int) -> int:
     return ~pid << 3 | 2
 
 
-def _resident_kib(pid: int) -> int:
+def _status_kib(pid: int, field: str) -> int:
     status = Path(f"/proc/{pid}/status").read_text()
-    return int(next(line for line in status.splitlines() if line.startswith("VmRSS")).split()[1])
+    return int(next(line for line in status.splitlines() if line.startswith(field)).split()[1])

@@ -102,11 +102,15 @@ class ServerSummary:
 
     at_rest: the total over its processes.
     busiest: the usage of its busiest process.
+    elections: the increase of the Raft term during the workloads.
+    anonymous_mib: the highest memory usage of all its processes, without mapped files.
     """
 
     name: str
     at_rest: float | None
     busiest: float | None = None
+    elections: int | None = None
+    anonymous_mib: float | None = None
 
 
 @dataclass(frozen=True)
@@ -129,6 +133,14 @@ class Comparison:
     def at_rest(self, server: str) -> float:
         """Return a server's idle CPU usage in seconds per second."""
         return next((served.at_rest or 0.0 for served in self.servers if served.name == server), 0.0)
+
+    def total(self, server: str, figure: str) -> float | None:
+        """Return a server's "failed", "elections" or "anonymous_mib" for the whole run, or None if it is unknown."""
+        summary = next((summary for summary in self.servers if summary.name == server), None)
+        if summary is None:
+            return None
+        failed = sum(series.failures.total() for series in self.series if series.server == server)
+        return {"failed": failed, "elections": summary.elections, "anonymous_mib": summary.anonymous_mib}[figure]
 
     def pairs(self) -> list[tuple[Series, Series]]:
         """Pair each series of the first server with the same workload's series on every other server."""

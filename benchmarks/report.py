@@ -30,7 +30,7 @@ def markdown(found: Comparison) -> str:
     return "\n".join(
         [
             f"Machine: {found.machine.text()}.",
-            f"Measured {found.began} at commit {_short(found.commit)}.",
+            f"Measured {found.began} at commit {format_commit(found.commit)}.",
             (
                 f"{load} on {plan.connections} connections, {plan.rounds} rounds of {plan.seconds:g} s,"
                 " alternating between servers."
@@ -52,21 +52,23 @@ def markdown(found: Comparison) -> str:
             *(_row(series, found.at_rest(series.server)) for series in found.series),
             *_ratios(found),
             *_at_rest(found),
-            *_failures(found),
+            *format_failures(found),
         ]
     )
 
 
-def _short(commit: str) -> str:
+def format_commit(commit: str) -> str:
+    """Abbreviate a commit hash."""
     return commit[:12] + (" with changes" if commit.endswith("+") else "") if commit else "unknown"
 
 
 def _row(one: Series, at_rest: float) -> str:
     latencies = " | ".join(_precise(one.latencies.percentile_ms(share)) for share in (0.5, 0.95, 0.99))
     return (
-        f"| {one.workload} | {one.server} | {_whole(one.cpu_us())} | {_whole(one.cpu_us(at_rest))} "
-        f"| {_whole(one.thread_us)} | {latencies} "
-        f"| {one.per_second:,.0f} | {one.failures.total()} | {_whole(one.resident_mib)} | {one.client_cpu_us:,.0f} |"
+        f"| {one.workload} | {one.server} | {format_whole(one.cpu_us())} | {format_whole(one.cpu_us(at_rest))} "
+        f"| {format_whole(one.thread_us)} | {latencies} "
+        f"| {one.per_second:,.0f} | {one.failures.total()} | {format_whole(one.resident_mib)} "
+        f"| {one.client_cpu_us:,.0f} |"
     )
 
 
@@ -92,7 +94,8 @@ def _at_rest(found: Comparison) -> list[str]:
     return ["", f"Idle CPU time per second, all nodes: {', '.join(lines)}."] if lines else []
 
 
-def _failures(found: Comparison) -> list[str]:
+def format_failures(found: Comparison) -> list[str]:
+    """Return the lines that list the most common failures."""
     lines = [
         f"- {series.workload}, {series.server}: {count} times: {what}"
         for series in found.series
@@ -105,5 +108,6 @@ def _precise(milliseconds: float) -> str:
     return f"{milliseconds:.2f}" if milliseconds >= 0.1 else f"{milliseconds:.4f}"
 
 
-def _whole(figure: float | None) -> str:
+def format_whole(figure: float | None) -> str:
+    """Format a figure as an integer, or as a dash if it is unknown."""
     return "-" if figure is None else f"{figure:,.0f}"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from holdfast.benchmarks import record, report, scale, targets
+from holdfast.benchmarks import record, report, results_page, scale, targets
 from holdfast.benchmarks.record import Comparison, Record
 
 
@@ -24,7 +24,7 @@ from holdfast.benchmarks.record import Comparison, Record
     "--write",
     "page_file",
     type=click.Path(path_type=Path),
-    help="Write the page to this file instead of standard output.",
+    help="Write the page to this file instead of standard output. The file's Fleet section is preserved.",
 )
 def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -> None:
     """Generate a page from the output of `run --json` and `scale --json`, comparing each result with its target.
@@ -49,7 +49,7 @@ def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -
     if page_file is None:
         click.echo(page)
     else:
-        page_file.write_text(page)
+        results_page.write(page_file, page, results_page.find_fleet_section(results_page.read(page_file)))
 
 
 def _alone(records: Sequence[Record]) -> Comparison | None:
@@ -67,7 +67,7 @@ def _merged(records: Sequence[Record]) -> Record:
 
 def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Verdict]) -> list[str]:
     lines = [
-        "# Results of the benchmarks",
+        results_page.TITLE,
         "",
         "Written by `holdfast-bench results`. Terms: [benchmarks.md](../docs/development/benchmarks.md).",
         "",

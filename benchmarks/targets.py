@@ -20,10 +20,19 @@ SCALE = "scale"
 REST = "rest"
 """The pseudo-workload of an idle cluster. Its `busiest_ms` is the busiest node's CPU milliseconds per second."""
 
+WHOLE_RUN = "all"
+"""The pseudo-workload for the totals of a run (`Comparison.total`)."""
+
+RUN_FIGURES = ("failed", "elections", "anonymous_mib")
+
+FLEET = "fleet"
+"""The suite of the targets that `holdfast-bench fleet` evaluates."""
+
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
 
 _FIGURES: Mapping[str, Callable[[Series], float | None]] = {
     "cpu_us": Series.cpu_us,
+    "p50_ms": lambda one: one.latencies.percentile_ms(0.5),
     "p95_ms": lambda one: one.latencies.percentile_ms(0.95),
     "p99_ms": lambda one: one.latencies.percentile_ms(0.99),
     "max_ms": lambda one: one.latencies.percentile_ms(1),
@@ -47,9 +56,13 @@ class Target:
     at_least: float | None = None
     beside: dict[str, float] = field(default_factory=dict)
     beside_workload: str = ""
+    suite: str = ""
 
     def __post_init__(self) -> None:
-        if self.figure not in {SCALE: _SCALE_FIGURES, REST: ("busiest_ms",)}.get(self.workload, _FIGURES):
+        figures = {SCALE: _SCALE_FIGURES, REST: ("busiest_ms",), WHOLE_RUN: RUN_FIGURES}
+        if self.suite not in ("", FLEET):
+            raise ValueError(f"{self.name}: there is no suite {self.suite}")
+        if self.figure not in figures.get(self.workload, _FIGURES):
             raise ValueError(f"{self.name}: there is no figure {self.figure}")
         if (self.at_most is None) + (self.at_least is None) + (not self.beside) != 2:
             raise ValueError(f"{self.name}: give one of at_most, at_least and beside")
@@ -70,12 +83,13 @@ class Verdict:
     reached: bool = False
 
 
-def read(path: Path) -> list[Target]:
-    """Read the targets from a file. Raises TargetsError."""
+def read(path: Path, suite: str = "") -> list[Target]:
+    """Read the targets of one suite from a file. Raises TargetsError."""
     try:
-        return msgspec.convert(yaml.safe_load(path.read_text()), list[Target])
+        targets = msgspec.convert(yaml.safe_load(path.read_text()), list[Target])
     except (OSError, yaml.YAMLError, ValueError) as error:
         raise TargetsError(f"{path}: {error}") from error
+    return [target for target in targets if target.suite == suite]
 
 
 def evaluate(targets: Sequence[Target], found: Record) -> list[Verdict]:
@@ -146,6 +160,8 @@ def _figure(target: Target, comparison: Comparison | None, workload: str, server
     """Return the target's metric for `server`, by default the first server."""
     if comparison is None:
         return None
+    if workload == WHOLE_RUN:
+        return comparison.total(server or comparison.servers[0].name, target.figure)
     series = comparison.of(workload, server or comparison.servers[0].name)
     return _FIGURES[target.figure](series) if series is not None and series.operations else None
 

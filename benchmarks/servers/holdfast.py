@@ -77,8 +77,8 @@ class Holdfast:
 class StartedHoldfast(Holdfast):
     """A loopback cluster that is stopped after the benchmark. `admin` is a client configuration with the root token."""
 
-    def __init__(self, folder: Path, nodes: int, ref: str = "") -> None:
-        """Start the nodes, from the commit `ref` if it is given."""
+    def __init__(self, folder: Path, nodes: int, ref: str = "", *, audited: bool = True) -> None:
+        """Start the nodes, from the commit `ref` if it is given. audited: enable the audit log immediately."""
         name = f"holdfast@{ref}" if ref else "holdfast"
         folder.mkdir(parents=True)
         self._folder = folder
@@ -87,13 +87,14 @@ class StartedHoldfast(Holdfast):
             self.cluster.start()
             self.cluster.wait_listening()
             keys = self.cluster.initialize(shares=1, threshold=1)
-            self.shares = keys.shares
+            self.shares, self.root_token = keys.shares, keys.root_token
             self._unseal()
             self.restart()  # a leader wipes freed memory for 30 s after it generates keys
             self.admin = ClientConfig(
                 addresses=self.cluster.addresses, ca_file=self.cluster.ca_file, token=keys.root_token, timeout_s=120
             )
-            _enable_audit_log(self.admin, folder)
+            if audited:
+                self.enable_audit_log()
             super().__init__(name, self.admin, ())
         except (errors.HoldfastError, LocalClusterError) as error:
             self.close()
@@ -108,6 +109,12 @@ class StartedHoldfast(Holdfast):
     def close(self) -> None:
         """Stop the nodes."""
         self.cluster.stop()
+
+    def enable_audit_log(self) -> None:
+        """Enable a file audit device."""
+        file = {"file_path": f"{self._folder.resolve()}/{{node_id}}-audit.log"}
+        with Client(self.admin) as client:
+            _Paths(client).write("sys/audit/file", {"type": "file", "options": file})
 
     def restart(self) -> float:
         """Restart and unseal all nodes. Return the seconds from their start until they serve requests."""
@@ -166,12 +173,6 @@ def _allocated(file: Path) -> int:
         return file.stat().st_blocks * 512
     except FileNotFoundError:
         return 0
-
-
-def _enable_audit_log(config: ClientConfig, folder: Path) -> None:
-    file = {"file_path": f"{folder.resolve()}/{{node_id}}-audit.log"}
-    with Client(config) as client:
-        client.logical.write("sys/audit/file", {"type": "file", "options": file})
 
 
 def _create_cluster(folder: Path, nodes: int, ref: str) -> LocalCluster:

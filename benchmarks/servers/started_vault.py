@@ -25,20 +25,23 @@ _STOP_S = 10.0
 class StartedVault(VaultHttp):
     """A loopback Vault cluster that is stopped after the benchmark."""
 
-    def __init__(self, folder: Path, nodes: int) -> None:
+    def __init__(self, folder: Path, nodes: int, *, audited: bool = True) -> None:
+        """Start the nodes. audited: enable the audit log immediately."""
         program = shutil.which(_COMMAND)
         if program is None:
             raise ServerError(f"there is no `{_COMMAND}` command in PATH to start a server from")
-        self._place = LocalCluster.create(folder, nodes)  # only for certificates, ports and folders
+        self.cluster = LocalCluster.create(folder, nodes)  # only for certificates, ports and folders
         self._processes: list[subprocess.Popen[bytes]] = []
-        trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=str(self._place.ca_file)))
+        trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=str(self.cluster.ca_file)))
         self._direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), trust)
         try:
-            for node in self._place.nodes:
+            for node in self.cluster.nodes:
                 self._start(program, node)
-            token = self._form()
-            first = f"https://{self._place.nodes[0].api_address}"
-            super().__init__(_COMMAND, first, token, self._place.ca_file, [process.pid for process in self._processes])
+            self.root_token = token = self._form()
+            if audited:
+                self.enable_audit_log()
+            first = f"https://{self.cluster.nodes[0].api_address}"
+            super().__init__(_COMMAND, first, token, self.cluster.ca_file, [process.pid for process in self._processes])
         except BaseException:
             self.close()
             raise
@@ -54,8 +57,13 @@ class StartedVault(VaultHttp):
                 process.kill()
                 process.wait()
 
+    def enable_audit_log(self) -> None:
+        """Enable a file audit device."""
+        device = {"type": "file", "options": {"file_path": "audit.log"}}
+        self._done(self.cluster.nodes[0], "sys/audit/file", device, self.root_token)
+
     def _start(self, program: str, node: LocalNode) -> None:
-        certificate = self._place.certs_dir.resolve() / node.node_id
+        certificate = self.cluster.certs_dir.resolve() / node.node_id
         config = {
             "storage": {"raft": {"path": str(node.data_dir.resolve()), "node_id": node.node_id}},
             "listener": {
@@ -86,20 +94,19 @@ class StartedVault(VaultHttp):
             )
 
     def _form(self) -> str:
-        """Initialize the first node, join the others, enable auditing, and return the root token."""
-        first, *others = self._place.nodes
+        """Initialize the first node, join the others, and return the root token."""
+        first, *others = self.cluster.nodes
         keys = self._done(first, "sys/init", {"secret_shares": 1, "secret_threshold": 1})
         share = {"key": keys["keys"][0]}
         self._done(first, "sys/unseal", share)
-        leader = {"leader_api_addr": f"https://{first.api_address}", "leader_ca_cert": self._place.ca_file.read_text()}
+        leader = {"leader_api_addr": f"https://{first.api_address}", "leader_ca_cert": self.cluster.ca_file.read_text()}
         for node in others:
             self._done(node, "sys/storage/raft/join", leader)
             self._done(node, "sys/unseal", share)  # returns before the node is unsealed
             while self._done(node, "sys/seal-status")["sealed"]:
                 time.sleep(0.1)
-        token = str(keys["root_token"])
-        self._done(first, "sys/audit/file", {"type": "file", "options": {"file_path": "audit.log"}}, token)
-        return token
+        self._done(first, "sys/mounts", token=keys["root_token"])  # waits until the first node is active
+        return str(keys["root_token"])
 
     def _done(self, node: LocalNode, path: str, body: dict[str, Any] | None = None, token: str = "") -> dict[str, Any]:
         """Retry a request until it succeeds. A node returns errors during startup, joining and elections."""

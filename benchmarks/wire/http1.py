@@ -30,7 +30,9 @@ class Http1Connection:
         self._stream.close()
 
     def send(self, call: Call) -> int:
-        lines = [b"%b %b HTTP/1.1" % (call.method, call.path), b"host: " + self._host]
+        lines = [b"%b %b HTTP/1.1" % (call.method, call.path)]
+        if not call.headers or call.headers[0][0] != b"host":  # a signed request starts with its own host header
+            lines.append(b"host: " + self._host)
         lines += [b"%b: %b" % header for header in call.headers]
         if call.body:
             lines.append(b"content-length: %d" % len(call.body))

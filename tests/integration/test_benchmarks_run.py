@@ -11,6 +11,7 @@ from support.running import started_cluster
 from support.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets
+from holdfast.benchmarks.fleet.workloads import WORKLOADS
 from holdfast.benchmarks.workloads.contract import SECRETS
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -99,6 +100,22 @@ def test_vault_is_started_and_measured_beside(tmp_path: Path) -> None:
         (row,) = (dict(zip(heads, row, strict=True)) for row in rows if row[1:3] == [workload, "vault"])
         assert int(row["CPU µs"].replace(",", "")) > 0
         assert int(row["failed"]) == 0
+
+
+def test_every_fleet_workload_runs_on_both_servers(tmp_path: Path) -> None:
+    page, saved = tmp_path / "RESULTS.md", tmp_path / "fleet.json"
+    page.write_text("# Results\n\n## Fleet\n\noutdated\n\n## Targets\n\nunchanged\n")
+    size = ["--tokens=20", "--policies=4", "--secrets=12", "--names=30", "--nodes=1"]
+    plan = ["--rounds=1", "--seconds=0.04", "--in-flight=4"]
+    search = f"{os.environ['PATH']}:{Path(vault_command()).parent}"
+    section = bench("fleet", *size, *plan, f"--write={page}", f"--json={saved}", PATH=search)
+    assert page.read_text() == f"# Results\n\n{section}\n## Targets\n\nunchanged\n"
+    assert "not measured" not in section
+    run = json.loads(saved.read_text())["comparison"]
+    results = {(series["workload"], series["server"]): series["rounds"][0]["done"] for series in run["series"]}
+    assert list(results) == [(workload, server) for workload in WORKLOADS for server in ("holdfast", "vault")]
+    assert {name: done for name, done in results.items() if done["failures"] or not done["operations"]} == {}
+    assert [(server["elections"], server["anonymous_mib"] > 0) for server in run["servers"]] == [(0, True)] * 2
 
 
 def test_counted_writes_really_happened_over_each_interface(tmp_path: Path) -> None:

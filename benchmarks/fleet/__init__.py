@@ -1,0 +1,1 @@
+"""`holdfast-bench fleet`: many tokens, policies and secrets, over the same HTTP API for every server."""

@@ -1,0 +1,67 @@
+"""Formats a fleet run as a section of the results page."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from statistics import median
+
+from holdfast.benchmarks import targets
+from holdfast.benchmarks.fleet.population import FleetSize
+from holdfast.benchmarks.fleet.workloads import WORKLOADS
+from holdfast.benchmarks.record import Comparison, Series
+from holdfast.benchmarks.report import format_commit, format_failures, format_whole
+from holdfast.benchmarks.results_page import FLEET_HEADING
+
+
+def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[targets.Verdict]) -> str:
+    """Return the section: the conditions, a row for each workload, a row for each server, and the targets."""
+    plan, names = run.plan, [server.name for server in run.servers]
+    columns = [f"{name} {column}" for name in names for column in ("CPU µs", "per second", "p99 ms")]
+    columns += [f"CPU time relative to {name} (min, max)" for name in names[1:]]
+    workloads = list(dict.fromkeys(series.workload for series in run.series))
+    return "\n".join(
+        [
+            FLEET_HEADING,
+            "",
+            f"Written by `holdfast-bench fleet`: {size.describe()}.",
+            f"Each cluster has {nodes} nodes, TLS and a file audit device, and is called through Vault's HTTP API.",
+            f"{plan.in_flight} requests in flight, {plan.rounds} rounds of {plan.seconds:g} s, alternating servers.",
+            "CPU time is per operation, for all nodes.",
+            f"Machine, shared by the servers and the load generator: {run.machine.text()}.",
+            f"Measured {run.began} at commit {format_commit(run.commit)}.",
+            "",
+            *_table(["workload", *columns, "description"], [_workload_row(run, name) for name in workloads]),
+            "",
+            *_table(
+                ["server", "operations", "failed requests", "elections", "MiB of all nodes, without mapped files"],
+                [_server_row(run, name) for name in names],
+            ),
+            *format_failures(run),
+            "",
+            targets.markdown(verdicts),
+        ]
+    )
+
+
+def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
+    return [f"| {' | '.join(cells)} |" for cells in (columns, ["---"] * len(columns), *rows)]
+
+
+def _workload_row(run: Comparison, workload: str) -> list[str]:
+    first, *others = (run.of(workload, server.name) for server in run.servers)
+    figures = [cell for series in (first, *others) for cell in _figures(series)]
+    ratios = [run.cpu_ratios(first, other) if first and other else [] for other in others]
+    spreads = [f"**{median(each):.2f}** ({min(each):.2f}, {max(each):.2f})" if each else "-" for each in ratios]
+    return [workload, *figures, *spreads, WORKLOADS[workload].summary]
+
+
+def _figures(series: Series | None) -> list[str]:
+    if series is None or not series.operations:
+        return ["-"] * 3
+    rate = f"{series.per_second:,.0f}" if series.per_second >= 10 else f"{series.per_second:.2f}"
+    return [format_whole(series.cpu_us()), rate, f"{series.latencies.percentile_ms(0.99):,.1f}"]
+
+
+def _server_row(run: Comparison, name: str) -> list[str]:
+    operations = sum(series.operations for series in run.series if series.server == name)
+    return [name, f"{operations:,}", *(format_whole(run.total(name, figure)) for figure in targets.RUN_FIGURES)]

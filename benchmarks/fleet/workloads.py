@@ -1,0 +1,204 @@
+"""The workloads of `holdfast-bench fleet`. They use HTTP/1.1 and the leader, unless their summary says otherwise."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import itertools
+import json
+import operator
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from random import Random
+
+from holdfast.benchmarks import sample_secrets
+from holdfast.benchmarks.fleet.cluster import build_request
+from holdfast.benchmarks.fleet.population import HOT, ISSUE, Fleet, read_secret
+from holdfast.benchmarks.histogram import Histogram
+from holdfast.benchmarks.load import LoadResult, run_closed_loop
+from holdfast.benchmarks.servers.contract import Server, ServerError
+from holdfast.benchmarks.servers.fixtures import ENCRYPT
+from holdfast.benchmarks.servers.holdfast import StartedHoldfast
+from holdfast.benchmarks.wire.contract import Call, Connection
+from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
+from holdfast.common.aws_signing import sign_with_token
+
+CHANGES = 0.02
+"""The share of logins in the fleet's traffic, and also the share of writes."""
+
+Ready = Callable[[Fleet, Plan], AbstractContextManager[RunLoad]]
+Requests = Callable[[Fleet], Iterable[Call]]
+
+
+@dataclass(frozen=True)
+class FleetWorkload:
+    """A named load on a fleet. holdfast_only: Vault lacks the API, and runs the `get` workload instead."""
+
+    name: str
+    summary: str
+    ready: Ready
+    holdfast_only: bool = False
+
+    def bind(self, fleets: Mapping[str, Fleet]) -> Workload:
+        """Return the workload for the given fleets, which are keyed by server name."""
+
+        def ready(server: Server, plan: Plan, _random: Random) -> AbstractContextManager[RunLoad]:
+            fleet = fleets[server.name]
+            supported = not self.holdfast_only or isinstance(fleet.cluster.started, StartedHoldfast)
+            return (self.ready if supported else _closed_loop(_cached_read))(fleet, plan)
+
+        return Workload(self.name, self.summary, ready)
+
+
+@contextmanager
+def _closing(connections: Sequence[Connection]) -> Iterator[Sequence[Connection]]:
+    try:
+        yield connections
+    finally:
+        for connection in connections:
+            connection.close()
+
+
+def _to_leader(fleet: Fleet, _plan: Plan, in_flight: int) -> Sequence[Connection]:
+    return fleet.cluster.connect(in_flight, in_flight)
+
+
+def _to_all_nodes(fleet: Fleet, _plan: Plan, in_flight: int) -> Sequence[Connection]:
+    return fleet.cluster.connect_everywhere(in_flight)
+
+
+def _over_http2(fleet: Fleet, plan: Plan, _in_flight: int) -> Sequence[Connection]:
+    return fleet.cluster.connect_http2(plan.connections)
+
+
+def _closed_loop(
+    requests: Requests, connect: Callable[[Fleet, Plan, int], Sequence[Connection]] = _to_leader, in_flight_max: int = 0
+) -> Ready:
+    """Return a closed loop over `requests`, which are repeated if they are a list."""
+
+    @contextmanager
+    def ready(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
+        built, in_flight = requests(fleet), min(plan.in_flight, in_flight_max or plan.in_flight)
+        calls = itertools.cycle(built) if isinstance(built, list) else iter(built)
+        with _closing(connect(fleet, plan, in_flight)) as connections:
+            for connection in connections:
+                connection.open()
+            yield lambda seconds: run_closed_loop(connections, calls, in_flight, seconds)
+
+    return ready
+
+
+@contextmanager
+def _new_connections(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
+    leader, calls = fleet.cluster.find_leader(), _cached_read(fleet) * plan.in_flight
+
+    def run(seconds: float) -> LoadResult:
+        until, results = time.perf_counter() + seconds, list[LoadResult]()
+        while not results or time.perf_counter() < until:
+            with _closing(fleet.cluster.connect_to([leader], len(calls))) as connections:
+                results.append(run_closed_loop(connections, iter(calls), len(calls)))
+        return functools.reduce(operator.add, results)
+
+    yield run
+
+
+@contextmanager
+def _snapshot(fleet: Fleet, _plan: Plan) -> Iterator[RunLoad]:
+    leader = fleet.cluster.find_leader()
+
+    def run(_seconds: float) -> LoadResult:
+        began_ns, cpu_began_s = time.perf_counter_ns(), time.process_time()
+        if not fleet.cluster.download("sys/storage/raft/snapshot", leader):
+            raise ServerError(f"{fleet.cluster.name} sent an empty snapshot")
+        took_ns = time.perf_counter_ns() - began_ns
+        return LoadResult(1, 0, {}, took_ns / 1e9, time.process_time() - cpu_began_s, Histogram.of([took_ns]))
+
+    yield run
+
+
+def _cached_read(fleet: Fleet) -> list[Call]:
+    return [read_secret(HOT, fleet.token)]
+
+
+def _writes(fleet: Fleet) -> Iterable[Call]:
+    return map(fleet.cluster.calls.put, itertools.cycle(range(min(SECRETS, fleet.size.names))))
+
+
+def _encryptions(fleet: Fleet) -> Iterator[Call]:
+    for number in fleet.draw(1 << 30):
+        plaintext = base64.b64encode(b"%024d" % number).decode()
+        yield build_request(ENCRYPT, fleet.token, {"plaintext": plaintext}, ":v1:")
+
+
+def _certificates(fleet: Fleet) -> Iterator[Call]:
+    for number in fleet.draw():
+        yield build_request(ISSUE, fleet.token, {"common_name": f"host-{number}.example.com"}, "PRIVATE KEY")
+
+
+def _aws_read(fleet: Fleet) -> list[Call]:
+    body = json.dumps({"SecretId": HOT}).encode()
+    signed = sign_with_token("GetSecretValue", body, fleet.token, datetime.now(UTC))
+    headers = tuple((name.encode(), value.encode()) for name, value in signed.items())
+    return [replace(read_secret(HOT, ""), method=b"POST", path=b"/", headers=headers, body=body)]
+
+
+def _azure_read(fleet: Fleet) -> list[Call]:
+    headers = ((b"authorization", f"Bearer {fleet.token}".encode()),)
+    return [replace(read_secret(HOT, ""), path=f"/secrets/{HOT}?api-version=7.5".encode(), headers=headers)]
+
+
+_WORKLOADS = (
+    FleetWorkload(
+        "get-fleet",
+        "96% reads, 2% logins and 2% writes on all nodes; tokens and secrets are drawn uniformly",
+        _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES), _to_all_nodes),
+    ),
+    FleetWorkload(
+        "get-fleet-skewed",
+        "like get-fleet, but tokens and secrets are drawn by Zipf's law",
+        _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES, skewed=True), _to_all_nodes),
+    ),
+    FleetWorkload("get-all-tokens", "uniform reads with all tokens", _closed_loop(Fleet.traffic)),
+    FleetWorkload(
+        "get-few-tokens",
+        "uniform reads with a tenth of the tokens",
+        _closed_loop(lambda fleet: fleet.traffic(max(1, fleet.size.tokens // 10))),
+    ),
+    FleetWorkload("get", "one token reads one cached secret", _closed_loop(_cached_read)),
+    FleetWorkload("get-h2", "like get, over HTTP/2", _closed_loop(_cached_read, _over_http2)),
+    FleetWorkload("get-single", "like get, with one request in flight", _closed_loop(_cached_read, in_flight_max=1)),
+    FleetWorkload("get-new-tls", "like get, with a new TLS connection for each request", _new_connections),
+    FleetWorkload(
+        "grpc-get",
+        "a cached read over gRPC; Vault runs get",
+        _closed_loop(lambda fleet: [fleet.cluster.started.calls.get(0)], _over_http2),
+        holdfast_only=True,
+    ),
+    FleetWorkload(
+        "aws-get", "a cached read through the AWS API; Vault runs get", _closed_loop(_aws_read), holdfast_only=True
+    ),
+    FleetWorkload(
+        "azure-get",
+        "a cached read through the Azure API; Vault runs get",
+        _closed_loop(_azure_read),
+        holdfast_only=True,
+    ),
+    FleetWorkload("put", "one token writes new versions of secrets", _closed_loop(_writes)),
+    FleetWorkload("login-approle", "AppRole logins", _closed_loop(lambda fleet: [fleet.cluster.calls.login_machine()])),
+    FleetWorkload("login-jwt", "JWT logins of the fleet", _closed_loop(lambda fleet: map(fleet.login, fleet.draw()))),
+    FleetWorkload("renew", "token renewals of the fleet", _closed_loop(lambda fleet: map(fleet.renew, fleet.draw()))),
+    FleetWorkload("encrypt", "transit encryption of one value", _closed_loop(_encryptions)),
+    FleetWorkload("pki-issue", "issuance of a P-256 key and certificate", _closed_loop(_certificates)),
+    FleetWorkload(
+        "list",
+        "a list of the whole folder, with 4 requests in flight",
+        _closed_loop(
+            lambda fleet: [fleet.cluster.calls.list(sample_secrets.folder(0), fleet.size.names)], in_flight_max=4
+        ),
+    ),
+    FleetWorkload("snapshot", "the download of one snapshot, without other load", _snapshot),
+)
+WORKLOADS = {workload.name: workload for workload in _WORKLOADS}
