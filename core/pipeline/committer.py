@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.call import Call, Limits
+from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     Conflict,
@@ -38,6 +39,12 @@ class Reevaluate(Exception):
     """Raised by a step of `Committer.commit` that has changed the state it depends on: it runs again."""
 
 
+class _Contended(NamedTuple):
+    """The result of an attempt that must queue for the record under `key` and then run again."""
+
+    key: bytes
+
+
 class Committer:
     """Evaluates steps in transactions and commits their writes.
 
@@ -59,6 +66,7 @@ class Committer:
         self._cache = cache
         self._runtime = runtime
         self._limits = limits
+        self._queues = RecordQueues(limits)
 
     def transaction(self) -> Transaction:
         """Begin a transaction on the local state. Raises Sealed."""
@@ -123,23 +131,30 @@ class Committer:
         begun: a transaction to continue, if its reads are still valid.
         admit: re-authorizes a retry before its recorded response is returned, since no proposal validates that case.
         """
-        for attempt in range(self._limits.attempts_max):
-            if attempt:
-                await self.pause(call, attempt)
-            try:
-                response = await self._attempt(call, evaluate, None if attempt else begun, admit)
-            except Reevaluate:
-                continue
-            if response is not None:
-                return response
+        try:
+            for attempt in range(self._limits.attempts_max):
+                try:
+                    result = await self._attempt(call, evaluate, None if attempt else begun, admit)
+                except Reevaluate:
+                    result = None
+                if isinstance(result, Response):
+                    return result
+                await self._wait_to_retry(call, attempt + 1, result)
+        finally:
+            self._queues.leave(call)
         raise Conflict(
             "the write kept conflicting with concurrent writes: retry, or reduce concurrent writes to this object"
         )
 
+    async def _wait_to_retry(self, call: Call, attempt: int, contended: _Contended | None) -> None:
+        """Wait in the queue of the contended record. Back off if there is none, or if queueing did not help."""
+        if attempt < self._limits.attempts_max and not (contended and await self._queues.join(call, contended.key)):
+            await self.pause(call, attempt)
+
     async def _attempt(
         self, call: Call, evaluate: Step[Response], begun: Transaction | None, admit: Step[object] | None
-    ) -> Response | None:
-        """Evaluate and propose once. Return None on a conflict.
+    ) -> Response | _Contended | None:
+        """Evaluate and propose once. Return None on a conflict over a record that the step does not write.
 
         A write that changes nothing is proposed too, because only that proves that its reads were current.
         """
@@ -164,6 +179,8 @@ class Committer:
             return None  # a cached record changed during evaluation
         settled_at = self._consensus.settled(relied_on)
         batch = txn.batch(record, settled=settled_at is not None)
+        if (key := self._queues.contended_key(call, batch)) is not None:
+            return _Contended(key)
         match await self._propose(call, batch if recorder is None else recorder.fit(batch), settled_at):
             case Applied():
                 return response
@@ -171,8 +188,8 @@ class Committer:
                 assert recorder is not None, "only a request with an id can be a duplicate"
                 call.trail.issued_token = call.intent = None  # return the first attempt's response
                 return await recorder.open(recorded)
-            case Conflicted():
-                return None
+            case Conflicted(key):
+                return _Contended(key) if key in batch.written else None
 
     async def commit_change(self, call: Call, change: Step[None]) -> None:
         """Commit an auxiliary change. Unlike `commit`, there is no request id or response, and errors are not

@@ -63,6 +63,10 @@ class KeyedLocks:
                 return
         del self._held[name]
 
+    def __contains__(self, name: str) -> bool:
+        """Return whether the name is held."""
+        return name in self._held
+
     def __len__(self) -> int:
         """Return the number of names that are held."""
         return len(self._held)
