@@ -12,6 +12,7 @@ from cryptography import x509
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, name_constraints, records
+from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Certificate, Issuer, Urls
 from holdfast.engines.pki.role import Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages
@@ -35,7 +36,11 @@ VALIDITY_FIELDS: Mapping[str, Field] = {
 
 
 async def sign_and_store(
-    ctx: HandlerContext, view: StorageView, role: Role, plan: CertificateTemplate, private: bytes | None = None
+    ctx: HandlerContext,
+    view: StorageView,
+    role: Role,
+    plan: CertificateTemplate,
+    private: keys.PrivateKey | None = None,
 ) -> Response:
     """Sign a certificate that the role has allowed, store it unless no_store is set, and build the response.
 
@@ -66,7 +71,8 @@ async def sign_and_store(
         signature_bits=role.signature_bits,
         pss=role.use_pss,
     )
-    certificate = await ctx.compute(sign, plan, authority)
+    ca = parse_ca(issuer.certificate)
+    certificate = sign(plan, authority) if ca.fast_key else await ctx.compute(sign, plan, authority)
     name_constraints.check(certificate, issuer.chain)
     if not role.no_store:
         record = Certificate(
@@ -114,7 +120,7 @@ def limit_to_issuer_expiry(issuer: Issuer, ends: int) -> int:
 
     Raise InvalidArgument if the certificate would expire after the issuer and the behavior is "err".
     """
-    issuer_not_after = int(x509.load_der_x509_certificate(issuer.certificate).not_valid_after_utc.timestamp())
+    issuer_not_after = parse_ca(issuer.certificate).not_after
     if ends <= issuer_not_after or issuer.beyond == "permit":
         return ends
     if issuer.beyond == "truncate":
@@ -168,9 +174,9 @@ def _expand_template(text: str, facts: Mapping[str, str]) -> str:
 
 
 def format_certificate(
-    data: Mapping[str, Any], certificate: bytes, issuer: Issuer, private: bytes | None
+    data: Mapping[str, Any], certificate: bytes, issuer: Issuer, private: bytes | keys.PrivateKey | None
 ) -> dict[str, Any]:
-    """Return the response fields for a certificate, its chain and its private key, in the requested format."""
+    """Return the response fields for a certificate that `issuer` signed, its chain and its private key."""
     parsed = x509.load_der_x509_certificate(certificate)
     chain = [der for der in issuer.chain if not (data.get("remove_roots_from_chain") and is_root(der))]
     form = data.get("format") or "pem"
@@ -182,7 +188,7 @@ def format_certificate(
         "ca_chain": parts[1:],
         "serial_number": forms.format_serial(parsed.serial_number),
         "expiration": int(parsed.not_valid_after_utc.timestamp()),
-        "authority_key_id": authority_key_id(parsed),
+        "authority_key_id": (parse_ca(issuer.certificate).authority_id.key_identifier or b"").hex(":"),
     }
     if private is not None:
         body |= format_private_key(data, private)
@@ -192,11 +198,12 @@ def format_certificate(
     return body
 
 
-def format_private_key(data: Mapping[str, Any], private: bytes) -> dict[str, str]:
+def format_private_key(data: Mapping[str, Any], private: bytes | keys.PrivateKey) -> dict[str, str]:
     """Return the response fields for a private key, in the requested format."""
     pem = data.get("format") != "der"
-    key = keys.export_private_key(private, pem=pem, pkcs8=data.get("private_key_format") == "pkcs8")
-    kind, _ = keys.type_and_bits(keys.load(private).public_key())
+    loaded = keys.load(private) if isinstance(private, bytes) else private
+    key = keys.export_private_key(loaded, pem=pem, pkcs8=data.get("private_key_format") == "pkcs8")
+    kind, _ = keys.type_and_bits(loaded.public_key())
     return {"private_key": key.decode() if pem else forms.to_base64(key), "private_key_type": kind}
 
 

@@ -90,8 +90,11 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
     sans = names.names(
         role, names.parse_requested_sans(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"]
     )
-    private = await ctx.compute(keys.new_key, role.key_type, role.key_bits)
-    plan = CertificateTemplate(public=keys.public_of(private), subject=names.subject(role, data, cn), names=sans)
+    if keys.is_fast(role.key_type, role.key_bits):
+        private = keys.generate(role.key_type, role.key_bits)
+    else:
+        private = await ctx.compute(keys.generate, role.key_type, role.key_bits)
+    plan = CertificateTemplate(public=keys.public_der(private), subject=names.subject(role, data, cn), names=sans)
     return await sign_and_store(ctx, view, role, plan, private)
 
 

@@ -43,13 +43,23 @@ def resolve_key_bits(key_type: str, bits: int) -> int:
     return bits
 
 
+def is_fast(key_type: str, bits: int) -> bool:
+    """Return whether generating such a key, or signing with it, costs less than a switch to a worker thread."""
+    return (key_type, bits) in (("ec", 256), ("ed25519", 0))
+
+
+def generate(key_type: str, bits: int) -> PrivateKey:
+    """Generate a private key."""
+    if key_type == "rsa":
+        return rsa.generate_private_key(65537, bits)
+    if key_type == "ec":
+        return ec.generate_private_key(_CURVES[bits]())
+    return ed25519.Ed25519PrivateKey.generate()
+
+
 def new_key(key_type: str, bits: int) -> bytes:
     """Generate a private key and return it as PKCS #8 DER."""
-    if key_type == "rsa":
-        return to_pkcs8(rsa.generate_private_key(65537, bits))
-    if key_type == "ec":
-        return to_pkcs8(ec.generate_private_key(_CURVES[bits]()))
-    return to_pkcs8(ed25519.Ed25519PrivateKey.generate())
+    return to_pkcs8(generate(key_type, bits))
 
 
 def to_pkcs8(key: PrivateKey) -> bytes:
@@ -114,9 +124,9 @@ def load_public(der: bytes) -> PublicKeyTypes:
     return load_der_public_key(der)
 
 
-def export_private_key(private: bytes, *, pem: bool, pkcs8: bool) -> bytes:
+def export_private_key(private: bytes | PrivateKey, *, pem: bool, pkcs8: bool) -> bytes:
     """Encode a private key for a response, in the traditional OpenSSL format or PKCS #8 (always for Ed25519)."""
-    key = load(private)
+    key = load(private) if isinstance(private, bytes) else private
     traditional = not pkcs8 and not isinstance(key, ed25519.Ed25519PrivateKey)
     form = PrivateFormat.TraditionalOpenSSL if traditional else PrivateFormat.PKCS8
     return key.private_bytes(Encoding.PEM if pem else Encoding.DER, form, NoEncryption()).strip(b"\n" if pem else b"")

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from holdfast.core.plugin import Field, Texts
+from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.name_validation import to_idna
 from holdfast.proto.errors import InvalidArgument
 
@@ -74,6 +75,8 @@ def check(certificate: bytes, chain: Sequence[bytes]) -> None:
     The arguments are DER, and the chain starts with the issuer. A manual chain may continue with cross-signed
     alternatives; a verifier needs only one valid path, so only the first path is checked.
     """
+    if not any(parse_ca(der).has_name_constraints for der in chain):
+        return
     leaf = child = x509.load_der_x509_certificate(certificate)
     for der in chain:
         ca = x509.load_der_x509_certificate(der)

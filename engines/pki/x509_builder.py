@@ -11,11 +11,13 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from holdfast.engines.pki import certificate_policies as policies
 from holdfast.engines.pki import keys
+from holdfast.engines.pki.ca_certificates import CaCertificate, parse_ca
 from holdfast.engines.pki.records import Urls
 from holdfast.proto.errors import InvalidArgument
 
@@ -168,7 +170,7 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
     Raise InvalidArgument if a value cannot be encoded in X.509.
     """
     public = keys.load_public(plan.public)
-    signer = x509.load_der_x509_certificate(authority.certificate) if authority.certificate else None
+    signer = parse_ca(authority.certificate) if authority.certificate else None
     try:
         subject = _csr_subject(plan.request) if plan.request else name_of(plan.subject)
         builder = (
@@ -181,7 +183,7 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
             .not_valid_after(datetime.fromtimestamp(plan.not_after, UTC))
         )
         replaced = {oid for oid, _, _ in plan.extensions}
-        for extension, critical in _extensions(plan, signer, unnamed=not list(subject)):
+        for extension, critical in _extensions(plan, public, signer, unnamed=not list(subject)):
             if extension.oid.dotted_string not in replaced:
                 builder = builder.add_extension(extension, critical)
         for oid, critical, value in plan.extensions:
@@ -303,9 +305,8 @@ def _csr_subject(request: bytes) -> x509.Name:
 
 
 def _extensions(
-    plan: CertificateTemplate, signer: x509.Certificate | None, *, unnamed: bool
+    plan: CertificateTemplate, public: PublicKeyTypes, signer: CaCertificate | None, *, unnamed: bool
 ) -> Iterable[tuple[x509.ExtensionType, bool]]:
-    public = keys.load_public(plan.public)
     if plan.authority:
         usage: Sequence[str] = ("key_cert_sign", "crl_sign", *plan.key_usage)
         length = None if plan.path_length < 0 else plan.path_length
@@ -321,9 +322,12 @@ def _extensions(
         yield x509.KeyUsage(**chosen), True
     if plan.purposes:
         yield x509.ExtendedKeyUsage([x509.ObjectIdentifier(item) for item in plan.purposes]), False
-    yield x509.SubjectKeyIdentifier.from_public_key(public), False  # type: ignore[arg-type]
-    own_key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(public)  # type: ignore[arg-type]
-    yield own_key_id if signer is None else authority_id(signer), False
+    key_id = x509.SubjectKeyIdentifier.from_public_key(public)  # type: ignore[arg-type]
+    yield key_id, False
+    yield (
+        signer.authority_id if signer else x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id),
+        False,
+    )
     if sans := list(_general_names(plan.names)):
         yield x509.SubjectAlternativeName(sans), unnamed
     if plan.policies:
@@ -336,11 +340,7 @@ def _extensions(
 
 def authority_id(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     """Return the authority key identifier for certificates and CRLs that `signer` signs."""
-    try:
-        subject_key_id = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(subject_key_id)
-    except x509.ExtensionNotFound:
-        return x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())  # type: ignore[arg-type]
+    return parse_ca(signer.public_bytes(Encoding.DER)).authority_id
 
 
 def _url_extensions(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:

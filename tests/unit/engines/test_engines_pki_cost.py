@@ -1,0 +1,30 @@
+"""The expensive steps of issuing a certificate are not repeated, and only slow keys use a worker thread."""
+
+from collections import Counter
+from typing import Any
+
+import pytest
+from support.pki_node import WEB, issued, pki
+
+from holdfast.core.background.worker_pool import WorkerPool
+from holdfast.engines.pki import keys
+
+
+@pytest.mark.parametrize(("bits", "jobs"), [(256, 0), (384, 2)])
+async def test_issuance_loads_only_the_key_of_the_ca(monkeypatch: pytest.MonkeyPatch, bits: int, jobs: int) -> None:
+    node = await pki({**WEB, "key_bits": bits}, key_bits=bits)
+    calls = Counter[str]()
+
+    def count(owner: object, name: str) -> None:
+        original = getattr(owner, name)
+
+        def counted(*arguments: Any) -> Any:
+            calls[name] += 1
+            return original(*arguments)
+
+        monkeypatch.setattr(owner, name, counted)
+
+    count(keys, "load")
+    count(WorkerPool, "run")
+    await issued(node)
+    assert (calls["load"], calls["run"]) == (1, jobs)
