@@ -19,7 +19,7 @@ from holdfast.client.retry import Effect
 from holdfast.client.session import ClientState
 from holdfast.client.snapshot_files import NewFile, SnapshotInfo, inspect, new_file
 from holdfast.proto.errors import Unavailable
-from holdfast.proto.snapshot_file import check_of
+from holdfast.proto.snapshot_file import STREAMED_FORMAT, check_of
 from holdfast.proto.v1 import snapshot_pb2 as pb
 
 _SERVICE = "/holdfast.v1.SnapshotService/"
@@ -111,7 +111,7 @@ class Snapshots:
             client.snapshots.save("holdfast.hfsnap").info.metadata.index
         """
         path = Path(path)
-        request = pb.SaveSnapshotRequest()
+        request = pb.SaveSnapshotRequest(format_max=STREAMED_FORMAT)
         call = Call(_SERVICE + "SaveSnapshot", request, pb.SaveSnapshotResponse, _identity, Effect.READ)
         with new_file(path, replace=replace) as new:
 

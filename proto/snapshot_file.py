@@ -3,14 +3,17 @@
 This module needs only the standard library, so that the client can verify a file just as a node does.
 
     file     = head blocks end
-    head     = magic (8 bytes) format (2, 1) length (4) metadata (`length` bytes of JSON) SHA-256 of all that (32)
+    head     = magic (8 bytes) format (2) length (4) metadata (`length` bytes of JSON) SHA-256 of all that (32)
     block    = length (4, not 0) records
     record   = key length (2) key value length (4) value; keys strictly ascending over the whole file
     end      = 0 (4) SHA-256 of everything before it (32)
 
 Numbers are big-endian. A key is a class byte followed by an encrypted name, and a value is an envelope (see
-`storage/keys.py` and `storage/envelope.py`). The metadata is not secret. It includes the record counts by class and the
-SHA-256 of all records, which prove that the file is complete.
+`storage/keys.py` and `storage/envelope.py`). The metadata is not secret.
+
+In format 1, the metadata includes the record counts by class and the size and SHA-256 of all records, so the writer
+must read the records twice. Format 2 omits these fields, and the reader computes them. In both formats, the final
+SHA-256 proves that the file is complete.
 """
 
 from __future__ import annotations
@@ -20,13 +23,15 @@ import json
 import struct
 import zlib
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, fields
-from typing import BinaryIO
+from dataclasses import asdict, dataclass, fields, replace
+from typing import Any, BinaryIO
 
 from holdfast.proto.errors import InvalidArgument
 
 MAGIC = b"\x89HFSNAP\n"
 FORMAT = 1
+STREAMED_FORMAT = 2
+"""The format that is written in one pass. Releases 0.1.0 and 0.2.0 cannot read it."""
 SUFFIX = ".hfsnap"
 
 CLASSES = {b"c": "cluster", b"l": "local", b"s": "shared"}
@@ -67,6 +72,8 @@ class SnapshotMetadata:
     created: the creation time in RFC 3339, by the clock of the node that created it.
     records: the number of records in each class.
     content_bytes, content_sha256: the size and hash of all records, concatenated.
+
+    In format 2, the last three fields are zero or empty until the whole file has been read.
     """
 
     cluster_id: str
@@ -83,9 +90,16 @@ class SnapshotMetadata:
     content_bytes: int
     content_sha256: str
 
-    def encode(self) -> bytes:
-        """Encode the metadata as it is stored in the file."""
-        return json.dumps(asdict(self), sort_keys=True, separators=(",", ":")).encode()
+    def encode(self, file_format: int = FORMAT) -> bytes:
+        """Encode the metadata as it is stored in a file of the given format."""
+        omitted = unknown_totals() if file_format == STREAMED_FORMAT else {}
+        stored = {name: value for name, value in asdict(self).items() if name not in omitted}
+        return json.dumps(stored, sort_keys=True, separators=(",", ":")).encode()
+
+
+def unknown_totals() -> dict[str, Any]:
+    """Return the metadata fields that format 2 omits, with the values that they have before the records are read."""
+    return {"records": dict.fromkeys(CLASSES.values(), 0), "content_bytes": 0, "content_sha256": ""}
 
 
 def check_of(offset: int, data: bytes) -> int:
@@ -111,11 +125,11 @@ class SnapshotWriter:
         self.size += len(data)
         return data
 
-    def head(self, metadata: SnapshotMetadata) -> bytes:
+    def head(self, metadata: SnapshotMetadata, file_format: int = FORMAT) -> bytes:
         """Return the file's header."""
-        encoded = metadata.encode()
+        encoded = metadata.encode(file_format)
         assert len(encoded) <= METADATA_BYTES_MAX
-        head = _HEAD.pack(MAGIC, FORMAT, len(encoded)) + encoded
+        head = _HEAD.pack(MAGIC, file_format, len(encoded)) + encoded
         return self._track(head + hashlib.sha256(head).digest())
 
     def block(self, records: bytes) -> bytes:
@@ -137,8 +151,8 @@ class SnapshotWriter:
 class SnapshotReader:
     """Reads and verifies a snapshot from the start of an open file. Raises SnapshotDamaged.
 
-    The records can be trusted only after `records` has finished without an error. `digest` and `size` then describe the
-    whole file.
+    The records can be trusted only after `records` has finished without an error. `metadata`, `digest` and `size` then
+    describe the whole file.
     """
 
     def __init__(self, file: BinaryIO) -> None:
@@ -149,17 +163,18 @@ class SnapshotReader:
         magic, form, length = _HEAD.unpack(head)
         if magic != MAGIC:
             raise SnapshotDamaged("this is not a Holdfast snapshot: use a file created by `snapshot save`")
-        if form != FORMAT:
+        if form not in (FORMAT, STREAMED_FORMAT):
             raise SnapshotDamaged(
-                f"the snapshot has format {form}, but this version reads format {FORMAT}: use the version that"
-                " created it"
+                f"the snapshot has format {form}, but this version reads formats {FORMAT} and {STREAMED_FORMAT}:"
+                " use the version that created it"
             )
         if length > METADATA_BYTES_MAX:
             raise _damaged("its header is")
         encoded = self._read_exactly(length)
         if self._read_exactly(_DIGEST_BYTES) != hashlib.sha256(head + encoded).digest():
             raise _damaged("its header is")
-        self.metadata = _decode_metadata(encoded)
+        self._streamed = form == STREAMED_FORMAT
+        self.metadata = _decode_metadata(encoded, streamed=self._streamed)
 
     def _read_exactly(self, size: int) -> bytes:
         data = self._file.read(size)
@@ -196,7 +211,9 @@ class SnapshotReader:
         if self._file.read(1):
             raise SnapshotDamaged("the snapshot has trailing data: use another file")
         meta = self.metadata
-        if (content, counts, total) != (meta.content_sha256, meta.records, meta.content_bytes):
+        if self._streamed:
+            self.metadata = replace(meta, records=counts, content_bytes=total, content_sha256=content)
+        elif (content, counts, total) != (meta.content_sha256, meta.records, meta.content_bytes):
             raise _damaged("its content is")
 
     def verify(self) -> None:
@@ -235,11 +252,13 @@ _NUMBER_MAX = (1 << 63) - 1
 _NUMBERS = ("index", "term", "cluster_time_ms", "content_bytes")
 
 
-def _decode_metadata(encoded: bytes) -> SnapshotMetadata:
+def _decode_metadata(encoded: bytes, *, streamed: bool) -> SnapshotMetadata:
     try:
         metadata = json.loads(encoded)
     except (ValueError, RecursionError):
         raise _damaged("its metadata is") from None
+    if streamed and isinstance(metadata, dict):
+        metadata |= unknown_totals()
     if not isinstance(metadata, dict) or set(metadata) != {field.name for field in fields(SnapshotMetadata)}:
         raise _damaged("its metadata is")
     well_formed = (

@@ -1,9 +1,10 @@
-"""Saves the state as a snapshot file, by reading a point-in-time copy twice in the background, at a limited rate.
+"""Saves the state as a snapshot file, by reading a point-in-time copy in the background.
 
-The first pass opens the copy as a separate store and reads every record. It verifies RocksDB's checksums, the position
-and the key format, and computes the counts and the SHA-256 for the header. The second pass writes the file and must
-produce the same values. Both run in slices in a separate thread, with pauses, because a slice holds the GIL and delays
-requests.
+The copy is opened as a separate store and read in slices in a separate thread, which verifies RocksDB's checksums, the
+position and the key format. A slice holds the GIL and delays requests, so slices are short and rate-limited while
+requests are in progress.
+
+Format 2 is sent during the only pass. Format 1 needs an earlier pass, for the counts and the SHA-256 in its header.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Protocol
 
 import structlog
@@ -26,19 +28,26 @@ from holdfast.proto.errors import Corruption, Overloaded, Uninitialized
 from holdfast.proto.snapshot_file import (
     BLOCK_BYTES,
     CLASSES,
+    FORMAT,
+    STREAMED_FORMAT,
     SnapshotMember,
     SnapshotMetadata,
     SnapshotWriter,
     encode_record,
+    unknown_totals,
 )
+from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keys import successor
 from holdfast.storage.store import Store
 
 SLICE_RECORDS = 128
-"""The maximum number of records in a block. The time per block depends on its records more than its bytes."""
+"""The maximum number of records in a slice. The time per slice depends on its records more than its bytes."""
+
+IDLE_SLICES = 4
+"""The number of slices that are read as one block while no request is in progress."""
 
 BYTES_PER_S = 16 * 1024 * 1024
-"""The rate limit for reading a copy."""
+"""The rate limit for reading a copy while requests are in progress."""
 
 RECORD_COST_BYTES = 512
 """Added to each record's size for rate limiting."""
@@ -64,7 +73,10 @@ class SnapshotPart:
 
 
 class SnapshotMaker:
-    """Creates snapshot files of one node's state, one at a time, reading at most `bytes_per_s`."""
+    """Creates snapshot files of one node's state, one at a time.
+
+    requests_waiting: returns whether the node has requests in progress. Only then is reading limited to `bytes_per_s`.
+    """
 
     def __init__(
         self,
@@ -74,16 +86,20 @@ class SnapshotMaker:
         version: str,
         runtime: Runtime,
         bytes_per_s: int = BYTES_PER_S,
+        requests_waiting: Callable[[], bool] = lambda: True,
     ) -> None:
         self._source = source
         self._node_id = node_id
         self._version = version
         self._runtime = runtime
         self._bytes_per_s = bytes_per_s
+        self.requests_waiting = requests_waiting
         self._busy = False
 
-    async def make(self) -> AsyncGenerator[SnapshotPart, None]:
+    async def make(self, format_max: int = STREAMED_FORMAT) -> AsyncGenerator[SnapshotPart, None]:
         """Yield the parts of a file in order. The snapshot is verified if the iterator ends without an error.
+
+        format_max: the newest file format that the receiver can read.
 
         Always close the iterator. Raises Overloaded while another snapshot is being created, and Corruption.
         """
@@ -95,7 +111,7 @@ class SnapshotMaker:
             copied = await self._source.copy_state()
             job = _SnapshotJob(copied, self, worker)
             try:
-                async for part in job.parts():
+                async for part in job.parts(format_max):
                     yield part
             finally:
                 await job.close()
@@ -103,13 +119,13 @@ class SnapshotMaker:
             worker.shutdown(wait=False)
             self._busy = False
 
-    def metadata(self, copied: CopiedState, survey: Survey) -> SnapshotMetadata:
-        """Return the file's metadata. Raises Uninitialized."""
-        if survey.seal is None:
+    def metadata(self, copied: CopiedState, seal_record: bytes | None) -> SnapshotMetadata:
+        """Return the file's metadata, without the totals of its records. Raises Uninitialized."""
+        if seal_record is None:
             raise Uninitialized(
                 "the cluster is not initialized, so there is nothing to save: run `holdfast operator init`"
             )
-        seal = decode_config(survey.seal)
+        seal = decode_config(seal_record)
         return SnapshotMetadata(
             cluster_id=seal.cluster_id,
             cluster_name=seal.cluster_name,
@@ -123,9 +139,7 @@ class SnapshotMaker:
             members=tuple(
                 SnapshotMember(m.node_id, m.cluster_address, m.api_address, m.voter) for m in copied.members.members
             ),
-            records=survey.counts,
-            content_bytes=survey.size,
-            content_sha256=survey.digest.hexdigest(),
+            **unknown_totals(),
         )
 
     def pacer(self) -> Pacer:
@@ -155,7 +169,6 @@ class Survey:
         self.counts = dict.fromkeys(CLASSES.values(), 0)
         self.size = 0
         self.digest = hashlib.sha256()
-        self.seal: bytes | None = None
 
     def add(self, block: Block) -> None:
         """Add a block of records to the snapshot's counts and digest."""
@@ -163,7 +176,10 @@ class Survey:
             self.counts[name] += count
         self.size += len(block.data)
         self.digest.update(block.data)
-        self.seal = block.seal or self.seal
+
+    def applied_to(self, metadata: SnapshotMetadata) -> SnapshotMetadata:
+        """Return the metadata with the totals of this pass."""
+        return replace(metadata, records=self.counts, content_bytes=self.size, content_sha256=self.digest.hexdigest())
 
 
 @dataclass(frozen=True)
@@ -172,7 +188,6 @@ class Block:
 
     data: bytes
     counts: dict[str, int]
-    seal: bytes | None
 
     @property
     def cost_bytes(self) -> int:
@@ -189,36 +204,49 @@ class _SnapshotJob:
         self._worker = worker
         self._store: Store | None = None
 
-    async def parts(self) -> AsyncIterator[SnapshotPart]:
-        loop = asyncio.get_running_loop()
-        await loop.run_in_executor(self._worker, self._open)
-        survey = Survey()
+    async def parts(self, format_max: int) -> AsyncIterator[SnapshotPart]:
+        expected = sum(size for _, size in self._copied.copy.files)
+        seal = await asyncio.get_running_loop().run_in_executor(self._worker, self._open)
+        metadata, writer = self._maker.metadata(self._copied, seal), SnapshotWriter()
+        streamed = format_max >= STREAMED_FORMAT and level_of(seal) >= FeatureLevel.V0_3
+        if not streamed:
+            survey = Survey()
+            async for block in self._blocks():
+                survey.add(block)
+            metadata, expected = survey.applied_to(metadata), survey.size + survey.size // BLOCK_BYTES * 4 + 1024
+        yield SnapshotPart(writer.head(metadata, STREAMED_FORMAT if streamed else FORMAT), metadata, expected)
+        again = Survey()
         async for block in self._blocks():
-            survey.add(block)
-        metadata = self._maker.metadata(self._copied, survey)
-        writer, again = SnapshotWriter(), Survey()
-        expected = survey.size + survey.size // BLOCK_BYTES * 4 + 1024
-        yield SnapshotPart(writer.head(metadata), metadata, expected)
-        async for block in self._blocks():
-            again.add(block)
+            if not streamed:
+                again.add(block)
             yield SnapshotPart(writer.block(block.data), metadata, expected)
-        if (again.size, again.counts, again.digest.digest()) != (survey.size, survey.counts, survey.digest.digest()):
+        if not streamed and again.applied_to(metadata) != metadata:
             raise Corruption("two readings of the same copy of the state differ: check this node's memory and disk")
         yield SnapshotPart(writer.end(), metadata, expected)
         _log.info("snapshot_file_made", index=metadata.index, size_bytes=writer.size)
 
-    def _open(self) -> None:
+    def _open(self) -> bytes | None:
+        """Open the copy and return its seal record, or None if the cluster is not initialized."""
         self._store = self._copied.copy.open()
-        if StateMachine(self._store).applied != self._copied.at:
+        machine = StateMachine(self._store)
+        if machine.applied != self._copied.at:
             raise Corruption("a copy of the state has a different log position than the state had")
+        seal = machine.get(SEAL_KEY)
+        return None if seal is None else seal.value
 
     async def _blocks(self) -> AsyncIterator[Block]:
         loop = asyncio.get_running_loop()
         assert self._store is not None
-        pacer, blocks = self._maker.pacer(), _blocks_of(self._store)
-        while (block := await loop.run_in_executor(self._worker, next, blocks, None)) is not None:
+        pacer = self._maker.pacer()
+        records = await loop.run_in_executor(self._worker, self._store.scan, DATA, successor(DATA))
+        while True:
+            busy = self._maker.requests_waiting()
+            block = await loop.run_in_executor(self._worker, _read_block, records, 1 if busy else IDLE_SLICES)
+            if not block.data:
+                return
             yield block
-            await pacer.took(block.cost_bytes)
+            if busy:
+                await pacer.took(block.cost_bytes)
 
     async def close(self) -> None:
         await asyncio.get_running_loop().run_in_executor(self._worker, self._close)
@@ -229,22 +257,19 @@ class _SnapshotJob:
         self._copied.copy.discard()
 
 
-def _blocks_of(store: Store) -> Iterator[Block]:
+def _read_block(records: Iterator[tuple[bytes, bytes]], slices: int) -> Block:
+    """Encode the next records as a block of at most `slices` slices. The block is empty after the last record."""
     parts: list[bytes] = []
     counts: dict[str, int] = {}
-    size, seal = 0, None
-    for stored_key, stored in store.scan(DATA, successor(DATA)):
-        key, value = stored_key[len(DATA) :], stored[8:]
+    size = 0
+    for stored_key, stored in islice(records, slices * SLICE_RECORDS):
+        key = stored_key[len(DATA) :]
         name = CLASSES.get(key[:1])
         if name is None or len(stored) < 8:
             raise Corruption("a record of the state has a key or a value in an unknown format")
-        if key == SEAL_KEY:
-            seal = value
-        parts.append(encode_record(key, value))
+        parts.append(encode_record(key, stored[8:]))
         counts[name] = counts.get(name, 0) + 1
         size += len(parts[-1])
-        if size >= BLOCK_BYTES or len(parts) >= SLICE_RECORDS:
-            yield Block(b"".join(parts), counts, seal)
-            parts, counts, size, seal = [], {}, 0, None
-    if parts:
-        yield Block(b"".join(parts), counts, seal)
+        if size >= slices * BLOCK_BYTES:
+            break
+    return Block(b"".join(parts), counts)

@@ -30,7 +30,8 @@ class SnapshotService:
     ) -> AsyncGenerator[pb.SaveSnapshotResponse, None]:
         offset, digest = 0, hashlib.sha256()
         metadata: SnapshotMetadata | None = None
-        async with aclosing(self._streams.save(request_of(call, Operation.READ, SNAPSHOT_PATH))) as parts:
+        request = request_of(call, Operation.READ, SNAPSHOT_PATH)
+        async with aclosing(self._streams.save(request, message.format_max)) as parts:
             async for saved_part in parts:
                 part = pb.SaveSnapshotResponse(
                     offset=offset, data=saved_part.data, check=check_of(offset, saved_part.data)

@@ -22,12 +22,19 @@ DESCRIPTOR: _descriptor.FileDescriptor
 class SaveSnapshotRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    FORMAT_MAX_FIELD_NUMBER: _builtins.int
+    format_max: _builtins.int
+    """The newest file format that the client can read. 0 means format 1, whose first chunk is sent only after the node
+    has read the whole state once. Format 2 is sent immediately.
+    """
     def __init__(
         self,
+        *,
+        format_max: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["format_max", b"format_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

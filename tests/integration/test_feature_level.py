@@ -113,7 +113,7 @@ def test_a_release_refuses_the_snapshot_and_the_log_of_a_new_cluster(
     snapshot = save_snapshot(current, tmp_path / "new.hfsnap")
     with old.client() as client:
         client.kv.put("app", {"still": "here"})
-        assert REFUSAL in Holdfast(old)("operator raft snapshot restore -yes -force", str(snapshot), code=2)
+        assert "has format 2" in Holdfast(old)("operator raft snapshot restore -yes -force", str(snapshot), code=2)
         assert client.kv.get("app").data == {"still": "here"}
 
     restart(old, old.cluster.nodes[0], None)
