@@ -20,7 +20,7 @@ from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.fleet.population import Fleet, FleetSize, sign_identities
 from holdfast.benchmarks.fleet.workloads import WORKLOADS
 from holdfast.benchmarks.machine import describe
-from holdfast.benchmarks.processes import anonymous_mib
+from holdfast.benchmarks.processes import anonymous_mib, cpu_s
 from holdfast.benchmarks.record import Series, ServerSummary
 from holdfast.benchmarks.run import parse
 from holdfast.benchmarks.servers.checkout import commit
@@ -138,7 +138,7 @@ def _load(clusters: Sequence[HttpCluster], size: FleetSize, seed: int) -> dict[s
     fleets = {cluster.name: Fleet(cluster, size, identities, seed) for cluster in clusters}
     for name, each in fleets.items():
         for step, run_step in each.setup_steps().items():
-            with _timed(f"{name}: {step}"):
+            with _timed(f"{name}: {step}", each.cluster.pids()):
                 run_step()
     return fleets
 
@@ -163,7 +163,9 @@ def _measure(fleets: dict[str, Fleet], names: Sequence[str], plan: Plan) -> tupl
 
 
 @contextlib.contextmanager
-def _timed(step: str) -> Iterator[None]:
-    began = time.monotonic()
+def _timed(step: str, pids: Sequence[int] = ()) -> Iterator[None]:
+    """Report the duration of a step, and the CPU time that the given processes and the load generator used for it."""
+    began_s, cpu_began_s = time.monotonic(), cpu_s(pids) + time.process_time()
     yield
-    click.echo(f"{step}: {time.monotonic() - began:.1f} s", err=True)
+    cpu = f" ({cpu_s(pids) + time.process_time() - cpu_began_s:.1f} s of CPU time)" if pids else ""
+    click.echo(f"{step}: {time.monotonic() - began_s:.1f} s{cpu}", err=True)

@@ -146,14 +146,15 @@ class Fleet:
         cluster, count = self.cluster, self.size.policies
         key = {"key_type": "ec", "key_bits": 256}
         allowed = dict.fromkeys((f"secret/data/{HOT}", f"secret/metadata/{HOT}", ENCRYPT, ISSUE), ("read", "update"))
-        for path, body in {
+        setup: dict[str, dict[str, Any]] = {
             "sys/auth/jwt": {"type": "jwt"},
             "auth/jwt/config": {"jwt_validation_pubkeys": [self._identities.public_key]},
             "sys/mounts/pki": {"type": "pki"},
             "pki/root/generate/internal": {"common_name": "Root", "ttl": "700h", **key},
             "pki/roles/web": {"allowed_domains": ["example.com"], "allow_subdomains": True, "ttl": "24h", **key},
             "sys/policies/acl/single": _policy(allowed),
-        }.items():
+        }
+        for path, body in setup.items():
             cluster.write(path, body)
         single = {"policies": ["single"], "ttl": _LIFETIME_S}
         self.token = cluster.write("auth/token/create-orphan", single)["auth"]["client_token"]

@@ -1,8 +1,14 @@
 """Writes to different objects that share a record queue for that record instead of failing."""
 
 import asyncio
+from typing import Any
 
+import pytest
 from support.pki_node import crl, pki
+
+from holdfast.core.plugin import StorageView
+from holdfast.engines.pki import revocation
+from holdfast.engines.pki.encoding import read_serial
 
 CERTIFICATES = 60
 
@@ -17,16 +23,25 @@ async def test_concurrent_revocations_queue_for_the_shared_record() -> None:
     assert len(node.consensus.proposed) - before < 2 * CERTIFICATES, "a write loses at most one conflict"
 
 
-async def test_new_writes_do_not_overtake_a_queued_write() -> None:
-    """Writers that send their next request immediately would otherwise win against the head of the queue."""
+async def test_new_writes_do_not_overtake_a_slow_queued_write(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await pki()
     issued = [await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(CERTIFICATES)]
-    before, writers = len(node.consensus.proposed), 6
+    slow, *others = (response["serial_number"] for response in issued)
+    record_revocation, slow_evaluations = revocation.record_revocation, []
 
-    async def revoke_remaining() -> None:
-        while issued:
-            await node.ask("update", "pki/revoke", {"serial_number": issued.pop()["serial_number"]})
+    async def record_slowly(view: StorageView, serial: int, *arguments: Any) -> Any:
+        record = await record_revocation(view, serial, *arguments)
+        if serial == read_serial(slow):
+            slow_evaluations.append(serial)
+            for _ in range(100):  # enough event loop iterations for another write to commit
+                await asyncio.sleep(0)
+        return record
 
-    await asyncio.gather(*(revoke_remaining() for _ in range(writers)))
+    async def revoke(*serials: str) -> None:
+        for serial in serials:
+            await node.ask("update", "pki/revoke", {"serial_number": serial})
+
+    monkeypatch.setattr(revocation, "record_revocation", record_slowly)
+    await asyncio.gather(revoke(slow), revoke(*others))
     assert len(await crl(node)) == CERTIFICATES
-    assert len(node.consensus.proposed) - before <= CERTIFICATES + 2 * writers
+    assert len(slow_evaluations) == 2
