@@ -259,7 +259,11 @@ class Node:
         """Set up saving, restoring and scheduling snapshots."""
         config, runtime = self._config, self._runtime
         self._snapshots = SnapshotMaker(
-            self._raft, node_id=config.node_id, version=holdfast.__version__, runtime=runtime
+            self._raft,
+            node_id=config.node_id,
+            version=holdfast.__version__,
+            runtime=runtime,
+            requests_waiting=lambda: self._interceptor.in_flight > 0,
         )
         self._distribution = Distribution(
             self._raft, self._network, Spool(self._data_dir / "restore"), node_id=config.node_id, runtime=runtime
