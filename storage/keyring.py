@@ -192,9 +192,9 @@ class Keyring:
         Raise Corruption on failure. AES-GCM cannot distinguish a changed blob from a wrong root key, so the message
         names both.
 
-        retained: wrapped keyrings whose keys also decrypt. One that cannot be decrypted, or belongs to other data, adds
-            no key; a record that needs it is reported when it is read.
-        known: the `linked_keys` of the current keyring, if `blob` may be from before a root key rotation.
+        retained: earlier encrypted keyrings, whose keys are added so that older records stay readable. One that cannot
+            be decrypted, or belongs to other data, adds no key; a record that needs it is reported when it is read.
+        known: wrapping keys and former root keys (`linked_keys`), for a `blob` from before a root key rotation.
         """
         keyring = cls._unwrap(blob, root_key, known)
         for wrapped in retained:

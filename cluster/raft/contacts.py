@@ -88,7 +88,7 @@ class Contacts:
             self._on_change()
 
     def forget_callers(self) -> None:
-        """Drop the unlisted candidates, once a leader has made contact."""
+        """Stop dialling election candidates that the local log does not list as members, once a leader is known."""
         if self._callers:
             self._callers = {}
             self._on_change()

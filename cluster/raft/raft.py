@@ -991,7 +991,7 @@ class Raft(Chassis):
 
     @property
     def eligible(self) -> bool:
-        """Whether this node can be the active node: it was set eligible and is not waiting for a restore's content."""
+        """Whether this node can be the active node: it is unsealed and is not waiting for a restored snapshot."""
         return self._announced_eligible and not self.restores.wanted
 
     @eligible.setter

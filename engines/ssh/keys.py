@@ -247,7 +247,7 @@ def _line(blob: bytes) -> str:
 
 def _der(key: Any) -> bytes:
     if not isinstance(key, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey):
-        raise TypeError("of another type")
+        raise TypeError("the private key must be an RSA, ECDSA or Ed25519 key")
     return key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

@@ -65,8 +65,8 @@ TOKEN: Mapping[str, Field] = {
 FIND: Mapping[str, Field] = {
     **TOKEN,
     "expiration": _EXPIRATION,
-    "min_expiration": Text("The earliest expiration time to match."),
-    "max_expiration": Text("The latest expiration time to match."),
+    "min_expiration": Text("Find only tokens that expire at or after this time. Requires max_expiration."),
+    "max_expiration": Text("Find only tokens that expire at or before this time. Requires min_expiration."),
 }
 REMOVE: Mapping[str, Field] = {
     "token": Text("The token that tokenization returned for a value.", bytes_max=_VALUE_BYTES_MAX, secret=True),
