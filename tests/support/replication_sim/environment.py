@@ -28,6 +28,7 @@ from holdfast.cluster.seal import reencryption, retirement
 from holdfast.common import clock
 from holdfast.core.background import periodic
 from holdfast.core.mounts.paths import Pattern
+from holdfast.core.plugin.helpers import due_index
 from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.core.watch import watches
 from holdfast.engines.database import DatabaseEngine
@@ -114,7 +115,9 @@ def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iter
         (Pattern, "compile", _compile_pattern),
         (receiver, "RETRY_DELAY_S", 0.5),
         (fencing, "SIDE_EFFECT_S", 5.0),
-        (rotation, "LATE_S", 15),
+        (rotation, "LATE_S", 8),
+        (rotation, "SLOT_S", 2),
+        (due_index, "SLOT_S", 2),
         (DatabaseEngine, "period_s", 3),
         (periodic, "PERIOD_S_MIN", 3.0),
         (watches, "PULSE_S", 1.0),

@@ -69,10 +69,9 @@ def _is_fenced(cluster: Cluster) -> bool:
 
 
 def _find_departed(cluster: Cluster) -> list[str]:
-    """Return the IDs of the DR secondaries that a performance secondary lists, but that follow another cluster."""
-    state, clusters = cluster.replication_state, cluster.network.clusters
-    listed = state.secondaries if state.upstream is not None and cluster.serves else ()
-    return [entry.id for entry in listed if clusters[entry.site.name].upstream is not cluster]
+    """Return the IDs of the secondaries that a cluster lists, but that now follow another cluster."""
+    present = {other.following.secondary_id for other in cluster.network.clusters.values() if other.upstream is cluster}
+    return [entry.id for entry in cluster.replication_state.secondaries if cluster.serves and entry.id not in present]
 
 
 def _follows(cluster: Cluster, primary: Cluster) -> bool:
@@ -81,7 +80,8 @@ def _follows(cluster: Cluster, primary: Cluster) -> bool:
         upstream = cluster.upstream
         if upstream is None or cluster.running_node()._replication.receiver.progress.state == "refused":
             break
-        if all(entry.id != cluster.following.secondary_id for entry in upstream.replication_state.secondaries):
+        entries = [one for one in upstream.replication_state.secondaries if one.id == cluster.following.secondary_id]
+        if all(site.name != cluster.name for entry in entries for site in (entry.site, *entry.heirs)):
             break
         cluster = upstream
     return cluster is primary

@@ -129,7 +129,8 @@ async def _set_up(world: World) -> None:
     london = world.london
     root_tokens = {cluster: await cluster.initialize() for cluster in world.clusters}
     world.root_tokens = [root_tokens[london], root_tokens[world.rome]]
-    world.has_static_role, fence_s = world.chance(0.4), world.rng.choice([0, 0, operators.FENCE_S])
+    fence_s = world.rng.choice([0, 0, operators.FENCE_S])
+    world.has_static_role = world.chance(0.8 if fence_s else 0.15)
     denied = world.rng.choice([FILTERED_MOUNTS[:1], FILTERED_MOUNTS[1:], FILTERED_MOUNTS])
     world.network.silent = world.chance(0.2)
     world.trace.add(f"rome is denied {denied}, stop-writes-after is {fence_s}, silent links: {world.network.silent}")
@@ -150,7 +151,7 @@ async def _set_up(world: World) -> None:
         await write("sys/mounts/database", {"type": "database"})
         connection = {"plugin_name": PLUGIN, "connection_url": "postgresql://database/", "allowed_roles": ["*"]}
         await write("database/config/main", connection)
-        await write("database/static-roles/app", {"db_name": "main", "username": "app", "rotation_period": 8})
+        await write("database/static-roles/app", {"db_name": "main", "username": "app", "rotation_period": 5})
     for mount in world.mounts:
         await clients.put(world, london, mount + "a")
     for cluster in world.clusters[1:]:

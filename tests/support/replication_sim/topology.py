@@ -219,7 +219,7 @@ async def attach(world: World, cluster: Cluster, primary: Cluster) -> None:
     mode = cluster.following.mode
     secondary_id = cluster.name if mode is Mode.PERFORMANCE else f"{cluster}-dr"  # a filter is bound to the ID
     for entry in primary.replication_state.secondaries:
-        if entry.site.name == cluster.name:
+        if entry.site.name == cluster.name or entry.id == secondary_id:
             await revoke_secondary(world, primary, entry.id)
     world.trace.add(f"  {cluster}: update-primary to {primary} ({mode.value})")
     path = f"sys/replication/{mode.value}/primary/secondary-token"
