@@ -89,6 +89,8 @@ async def promote_cluster(world: World, cluster: Cluster) -> None:
     current_at = model.current_at.get(cluster.name, model.converged_at)
     data_epoch, filtered = cluster.data_epoch, following.mode is Mode.PERFORMANCE or following.upstream is not None
     world.counts["promotion during a copy"] += cluster.copying
+    # A performance secondary keeps the limit for its own DR secondaries, if its primary has none.
+    own_fence_s = cluster.replication_state.stop_writes_after_s if cluster.replication_state.upstream else 0
     returned = await _send_promotion(world, cluster)
     await start_cluster(world, cluster)
     if not await world.wait_until(lambda: not (cluster.following and cluster.following.promoting), 10):
@@ -99,7 +101,7 @@ async def promote_cluster(world: World, cluster: Cluster) -> None:
     history = model.begin_history(cluster.epoch, cluster.name, {})
     previous = model.histories.get(following.epoch.id) if data_epoch == following.epoch.id else None
     if previous is not None and previous.fence_s is not None and cluster.name not in previous.revoked:
-        if cluster.replication_state.stop_writes_after_s != previous.fence_s:
+        if cluster.replication_state.stop_writes_after_s != (previous.fence_s or own_fence_s):
             raise Violation(f"fencing: {cluster} did not keep stop-writes-after")
         if previous.fence_s and returned:
             previous.fenced_by = cluster.name
