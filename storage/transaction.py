@@ -155,6 +155,7 @@ class Transaction:
     async def parsed(self, path: str, parse: Callable[[bytes | None], T], *, bytes_max: int | None = None) -> T:
         """Return `parse` of the record at a path, or of None if it is missing. The result is cached like `cached`.
 
+        parse: its attribute `cached_bytes`, if any, is the size of what the caller later adds to the result.
         bytes_max: given for an engine's record, which is not cached if it is larger.
         """
         if self._cache is None or (self._written and self._key(path) in self._written):
@@ -165,7 +166,7 @@ class Transaction:
             watch = self._cache.watch(key)  # watch before reading
             watch.revision, record = await Transaction._opened(self, key)
             try:
-                size_bytes = _PARSED_BYTES + EXPANSION * len(record or b"")
+                size_bytes = getattr(parse, "cached_bytes", _PARSED_BYTES) + EXPANSION * len(record or b"")
                 kept = CachedValue(parse(record), (watch,), size_bytes, of_engine=bytes_max is not None)
             except BaseException:
                 self._rely_on(CachedValue(None, (watch,)))

@@ -17,7 +17,8 @@ from holdfast.auth.common.rejections import LoginRejected, check_network
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Login, StorageView
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.proto.errors import InvalidArgument
+from holdfast.core.plugin.records import decoded
+from holdfast.proto.errors import InvalidArgument, NotFound
 
 _OLDER = {f"token_{name}": name for name in ("policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs")}
 """Deprecated parameter names, which most Vault guides still use."""
@@ -83,6 +84,19 @@ class Roles(Records[T]):
             asks_outside=finish is not None,
         )
         self._own, self._check, self._finish = members, check, finish
+
+    async def load(self, view: StorageView, name: str) -> T | None:
+        """Load a role from the cache. Returns None if it does not exist or the name is invalid. Raises Corruption."""
+        try:
+            return await view.parsed(f"{self.folder}/{name}", self._decode) if name else None
+        except (InvalidArgument, NotFound):
+            return None
+
+    def _decode(self, record: bytes | None) -> T:
+        role = decoded(self.kind, record)
+        if role is None:
+            raise NotFound("no such role")  # raise, so that unauthenticated clients cannot fill the cache with names
+        return role
 
     async def build_record(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
         role, updates = (

@@ -24,7 +24,7 @@ from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
-_CACHED_BYTES_MAX = 2048
+_CACHED_BYTES_MAX = 3072
 """The maximum size of a hashed response, as JSON, that is cached for identical responses."""
 
 _UNAUTHENTICATED_CLEAR_CHARS_MAX = 2048
@@ -325,7 +325,9 @@ class _Prehashed(dict[str, Any]):
 async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str]) -> Response:
     """Return a response that gives the same audit entry without blocking the event loop. Data with many values is
     hashed here, in the JSON thread."""
-    if hasher is None or response.stored is not None or not is_expensive_value(response.data):
+    if hasher is None or response.stored is not None or (response.derived and hasher in response.derived and not clear):
+        return response
+    if not is_expensive_value(response.data):
         return response
     hashed_data = await json_worker.run(_scrubbed, hasher, response.data, clear)
     return msgspec.structs.replace(response, data=_Prehashed(hashed=hashed_data), derived=None)

@@ -118,7 +118,7 @@ class Caller:
     entity_id: the token's entity, or "".
     sudo: whether the policies grant "sudo" on the request's path.
     scope: the token's namespace.
-    token: the token entry. For the core's own engines only.
+    token, token_hash: the token entry and its storage name. For the core's own engines only.
     facts: the identity attributes for templates (`helpers/identity_templates.py`).
     """
 
@@ -132,6 +132,7 @@ class Caller:
     identity_policies: tuple[str, ...] = ()
     token: Any = field(default=None, repr=False)
     facts: Any = field(default=None, repr=False)
+    token_hash: str = field(default="", repr=False)
 
 
 async def nothing_allowed(operation: Operation, path: str) -> bool:  # noqa: ARG001

@@ -109,7 +109,7 @@ class SharedDecision(NamedTuple):
         route, namespace_path, caller = self.route, self.namespace_path, session.token.caller
         if self.for_folder:
             name = split(request.path, request.operation)[-1]
-            rest = next(reversed(route.fields))  # type: ignore[call-overload]
+            rest = list(route.fields)[-1]
             fields = {**route.fields, rest: _sibling(route.fields[rest], name)}
             path, object_key = _sibling(route.path, name), _sibling(route.object_key, name)
             route = msgspec.structs.replace(route, path=path, fields=fields, object_key=object_key)

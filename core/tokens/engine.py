@@ -356,7 +356,7 @@ def is_batch(ctx: HandlerContext) -> bool:
 async def _calling_token(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
     if is_batch(ctx):
         raise FailedPrecondition(_BATCH)
-    known = await store.by_accessor(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)
+    known = await store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)
     if known is None:
         raise Unauthenticated("the token is no longer valid: log in again and send the new token")
     return known

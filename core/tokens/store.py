@@ -108,6 +108,7 @@ class AuthenticatedToken:
             identity_policies=() if identity is None else identity.policies,
             token=token,
             facts=None if identity is None else identity.subject,
+            token_hash=self.hash,
         )
 
 
@@ -201,25 +202,24 @@ async def by_accessor(
 ) -> AuthenticatedToken | None:
     """Return the valid token with an accessor, or None."""
     token_hash = await view.get(f"accessor/{(await _hashes(view)).accessor(accessor)}")
-    if token_hash is None:
-        return None
-    record = await view.get(f"id/{token_hash.decode()}")
-    entry = None if record is None else decode(record)
+    return None if token_hash is None else await by_hash(view, token_hash.decode(), now=now, mounted=mounted)
+
+
+async def by_hash(
+    view: StorageView, token_hash: str, *, now: datetime, mounted: Container[str] = ()
+) -> AuthenticatedToken | None:
+    """Return the valid token that is stored under a hash, or None."""
+    entry = await entry_at(view, token_hash)
     if entry is None or not await is_valid(view, entry, now, mounted):
         return None
-    return AuthenticatedToken(token_hash.decode(), entry)
+    return AuthenticatedToken(token_hash, entry)
 
 
 async def by_token(
     view: StorageView, token: str, *, now: datetime, mounted: Container[str] = ()
 ) -> AuthenticatedToken | None:
     """Look up a token other than the caller's. Return None if it is not valid."""
-    token_hash = (await _hashes(view)).token(token)
-    record = await view.get(f"id/{token_hash}")
-    entry = None if record is None else decode(record)
-    if entry is None or not await is_valid(view, entry, now, mounted):
-        return None
-    return AuthenticatedToken(token_hash, entry)
+    return await by_hash(view, (await _hashes(view)).token(token), now=now, mounted=mounted)
 
 
 async def depth(view: StorageView, entry: TokenEntry) -> int:

@@ -11,8 +11,9 @@ from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.times import go_duration, rfc3339
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.effects import READ
-from holdfast.engines.kv.records import DELETED, load, not_found, read_content
-from holdfast.engines.kv.secret import Secret
+from holdfast.engines.kv.records import DELETED, decode_secret, metadata_key, not_found, read_content, read_settings
+from holdfast.engines.kv.resource_policy import check_policy
+from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.stages import PENDING
 from holdfast.engines.kv.versions import hex_id_of, id_of
 from holdfast.proto.errors import FailedPrecondition, NotFound
@@ -109,9 +110,11 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
 
     Raise NotFound if the version is deleted or destroyed.
     """
-    secret = await load(ctx, view)
-    if secret is None:
+    cached = await view.parsed(metadata_key(ctx), _CachedDetails)
+    secret = cached.secret
+    if secret is None or secret.gone(ctx.now):
         raise not_found()
+    await check_policy(ctx, view, secret)
     if secret.deleted is not None:
         raise FailedPrecondition("the secret is deleted: recover it to read it", details=DELETED)
     number = await select_version_to_read(ctx, secret)
@@ -122,7 +125,28 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
     content = await read_content(ctx, view, secret, number)
     value = await json_worker.parse(content.stored, content.as_text)
     data = {"text": value} if isinstance(value, str) else {"binary": base64.b64encode(value).decode()}
-    return Response(data={**data, "metadata": version_details(secret, number), "secret": secret_details(secret)})
+    settings = await read_settings(view)  # `with_recovery_info` adds them to the response
+    if cached.describes != (number, settings):
+        cached.describes, cached.derived = (number, settings), {}
+        cached.details = {"metadata": version_details(secret, number), "secret": secret_details(secret)}
+    return Response(data={**data, **cached.details}, derived=cached.derived)
+
+
+class _CachedDetails:
+    """A cache entry: a secret's parsed metadata, and the details and derived values of its latest response.
+
+    describes: the version number and the mount settings of that response.
+    """
+
+    __slots__ = ("derived", "describes", "details", "secret")
+
+    cached_bytes = 5000
+
+    def __init__(self, record: bytes | None) -> None:
+        self.secret = decode_secret(record)
+        self.describes: tuple[int, MountSettings] | None = None
+        self.details: dict[str, Any] = {}
+        self.derived: dict[Any, Any] = {}
 
 
 def _time(moment: datetime | None) -> str:

@@ -18,8 +18,12 @@ _FOLDER = "accessed"
 async def record_access(view: StorageView, secret: Secret, now: datetime) -> None:
     """Record that the secret was read today."""
     today, path = str(now.date().toordinal()).encode(), f"{_FOLDER}/{secret.id}"
-    if secret.id and await view.get(path) != today:
+    if secret.id and await view.parsed(path, _unparsed) != today:
         view.put(path, today)
+
+
+def _unparsed(record: bytes | None) -> bytes | None:
+    return record
 
 
 async def last_access_date(view: StorageView, secret: Secret) -> str:

@@ -6,7 +6,7 @@ import hashlib
 import hmac
 import re
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 import msgspec
 
@@ -24,6 +24,7 @@ _FORM = re.compile(
     r"(?P<service>[^/,\s]{1,64})/aws4_request\s*,\s*SignedHeaders=(?P<headers>[a-z0-9;._-]{1,2048})\s*,\s*"
     r"Signature=(?P<signature>[0-9a-f]{64})"
 )
+_TIME = re.compile("[0-9]{8}T[0-9]{6}Z")
 _SPACES = re.compile(" +")
 
 Headers = Sequence[tuple[bytes, bytes]]
@@ -98,7 +99,7 @@ def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, bo
 
 def _check_time(moment: str, day: str, now: datetime) -> None:
     try:
-        signed_at = datetime.strptime(moment, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+        signed_at = datetime.fromisoformat(moment if _TIME.fullmatch(moment) else "")
     except ValueError:
         raise aws_error("IncompleteSignatureException", "the X-Amz-Date header is not a valid ISO 8601 time") from None
     if abs(now - signed_at) > SKEW:

@@ -4,14 +4,16 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from support.core_node import CoreNode
+from support.core_node import CoreNode, Recording
 from support.other_engines import DoorMethod
 
+from holdfast.auth.jwt.engine import JwtMethod
+from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts import engine as mounts
 from holdfast.core.namespaces import engine as namespaces
 from holdfast.core.policy import store
 from holdfast.core.policy.acl import Acl
-from holdfast.proto.errors import PermissionDenied, Unauthenticated
+from holdfast.proto.errors import NotFound, PermissionDenied, Unauthenticated
 
 
 def count(target: Any, name: str) -> Any:
@@ -84,3 +86,41 @@ async def test_reading_many_secrets_does_not_evict_tokens() -> None:
         for token in tokens:
             await node.ask("read", "secret/data/a/x", token=token)
     assert get.call_count == 1 + len(tokens), "the evicted metadata once, and the data for each read"
+
+
+async def test_a_repeated_read_with_details_reads_only_the_data_and_is_audited_as_without_a_cache() -> None:
+    device = Recording()
+    node, (token,) = await create_fleet("secret/*", ["a"], audit=AuditBroker([device]))
+
+    async def read(**more: Any) -> tuple[Any, Any]:
+        data = await node.ask("read", "secret/data/a/x", {"details": True, "accessed": True, **more}, token=token)
+        return data, device.entries[-1].response
+
+    for path, data, parameters in (
+        ("secret/data/a/x", {"data": {"new": "value"}}, {}),
+        ("secret/data/other", {"data": {}}, {"version": 1}),
+        ("secret/metadata/a/x", {"custom_metadata": {"team": "red"}}, {}),
+        ("secret/config", {"recovery_window": "240h"}, {}),
+    ):
+        await node.ask("update", path, data)
+        first, _ = await read(**parameters), await read(**parameters)
+        with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
+            assert await read(**parameters) == first
+        assert get.call_count == 1
+        with patch.object(node.core._cache, "find", return_value=None), patch.object(node.core._cache, "keep"):
+            assert await read(**parameters) == first
+
+
+async def test_a_role_is_read_once_and_unknown_role_names_are_not_cached() -> None:
+    node = await CoreNode(methods=[JwtMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
+    role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["store"]}
+    for ttl_s in (60, 120):
+        await node.ask("update", "auth/jwt/role/app", {**role, "token_ttl": ttl_s})
+        await node.ask("read", "auth/jwt/role/app")
+        with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
+            assert (await node.ask("read", "auth/jwt/role/app"))["token_ttl"] == ttl_s
+        assert get.call_count == 0
+    with patch.object(node.core._cache, "keep") as keep, pytest.raises(NotFound):
+        await node.ask("read", "auth/jwt/role/unknown")
+    assert not any(call.args[1].of_engine for call in keep.call_args_list)
