@@ -28,9 +28,13 @@ LEEWAY_S, SKEW_S = 150, 60
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A JWT role. `auth.jwt.engine.ROLE` describes the fields. Bound claims are JSON scalars or lists of them."""
+    """A JWT role. `auth.jwt.engine.ROLE` describes the fields. Bound claims are JSON scalars or lists of them.
+
+    is_untyped: no write has set role_type. Releases before 0.3.0 ignore this field and accept only JWT logins.
+    """
 
     role_type: str = "jwt"
+    is_untyped: bool = False
     callback_mode: str = "client"
     allowed_redirect_uris: tuple[str, ...] = ()
     oidc_scopes: tuple[str, ...] = ()
@@ -46,6 +50,11 @@ class Role(AnyRole, frozen=True, kw_only=True):
     not_before_leeway: int = 0
     max_age: int = 0
     user_claim_json_pointer: bool = False
+
+    @property
+    def accepts_oidc(self) -> bool:
+        """Whether users can log in at the provider."""
+        return self.role_type == "oidc" or (self.is_untyped and bool(self.allowed_redirect_uris))
 
 
 def verify_jwt(token: str, keys: Sequence[Any], algorithms: Sequence[str]) -> dict[str, Any]:

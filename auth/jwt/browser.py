@@ -69,7 +69,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     if not (config.client_id and config.discovery_url):
         raise InvalidArgument("the auth method is not configured for OIDC logins: write oidc_client_id to its config")
     wanted = ctx.data["redirect_uri"]
-    if role is None or role.role_type != "oidc" or not allows_redirect(role, wanted):
+    if role is None or not role.accepts_oidc or not allows_redirect(role, wanted):
         raise InvalidArgument(
             "the role does not exist, is not an OIDC role, or does not allow this redirect_uri", field="role"
         )

@@ -48,6 +48,9 @@ _REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not m
 
 _PEM_BYTES_MAX = 64 * 1024
 
+_OIDC_LOGIN = "oidc_login"
+"""Recorded with the token of a user who logged in at the provider."""
+
 _SAID = ":said"
 """The key of `Login.known` that records the login's `claims.MatchedClaims`, as JSON."""
 
@@ -77,8 +80,8 @@ CONFIG: Mapping[str, Field] = {
 }
 ROLE: Mapping[str, Field] = {
     "role_type": Text(
-        "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider). The default is"
-        " oidc for a new role with allowed_redirect_uris, and otherwise jwt.",
+        "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider). Without it, a"
+        " role accepts JWTs, and also OIDC logins if it has allowed_redirect_uris.",
         choices=("jwt", "oidc"),
         default=None,
     ),
@@ -205,9 +208,10 @@ class JwtMethod:
         def check(role: Role, known: Mapping[str, str]) -> None:
             if _SAID in known:
                 recorded = json.loads(known[_SAID])
-                claims.check_bound(_with_default_audience(role, config), recorded, config.bound_issuer)
-                if role.role_type == "oidc":
+                if role.role_type == "oidc" or (role.accepts_oidc and _OIDC_LOGIN in known):
+                    role = _with_default_audience(role, config)
                     _check_issuer(config, "".join(recorded["iss"]))
+                claims.check_bound(role, recorded, config.bound_issuer)
 
         return await _ROLES.login_now(metadata, view, check)
 
@@ -250,7 +254,7 @@ async def _complete(
 ) -> Login:
     """Validate the ID token of a pending login (OIDC Core 1.0, 3.1.3.7) against the current role."""
     role = await _ROLES.load(view, state.role)
-    if role is None or role.role_type != "oidc":
+    if role is None or not role.accepts_oidc:
         raise LoginRejected("the OIDC role no longer exists")
     if isinstance(state, browser.State) and not browser.allows_redirect(role, state.redirect_uri):
         raise LoginRejected("the role no longer allows the redirect_uri of this login")
@@ -266,7 +270,7 @@ async def _complete(
     if isinstance(state, browser.State) and id_claims.get("nonce") != state.nonce:
         raise LoginRejected("the nonce claim does not match")
     proof = SingleUse(state.verifier if isinstance(state, browser.State) else state.code, state.expires)
-    return msgspec.structs.replace(_login_of(ctx, role, state.role, config, id_claims), single_use=proof)
+    return msgspec.structs.replace(_login_of(ctx, role, state.role, config, id_claims, is_oidc=True), single_use=proof)
 
 
 def _check_issuer(config: Config, issuer: str) -> None:
@@ -307,17 +311,22 @@ async def _verify_claims(ctx: HandlerContext, view: StorageView, config: Config,
 
 
 def _with_default_audience(role: Role, config: Config) -> Role:
-    """Return the role with its default audience: the client ID, for an OIDC role without bound_audiences."""
-    if role.role_type != "oidc" or role.bound_audiences:
+    """Return the role with its default audience: the client ID, for an OIDC login without bound_audiences."""
+    if role.bound_audiences:
         return role
     return msgspec.structs.replace(role, bound_audiences=(config.client_id,))
 
 
-def _login_of(ctx: HandlerContext, role: Role, name: str, config: Config, said: Mapping[str, Any]) -> Login:
-    fitting = claims.check(_with_default_audience(role, config), said, config.bound_issuer, ctx.now)
+def _login_of(
+    ctx: HandlerContext, role: Role, name: str, config: Config, said: Mapping[str, Any], *, is_oidc: bool = False
+) -> Login:
+    fitting = claims.check(
+        _with_default_audience(role, config) if is_oidc else role, said, config.bound_issuer, ctx.now
+    )
     check_network(ctx, role.params)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}
-    login = role.params.login(who, display_name=who, metadata=metadata, known={_SAID: json.dumps(fitting)})
+    known = {_SAID: json.dumps(fitting), **({_OIDC_LOGIN: "true"} if is_oidc else {})}
+    login = role.params.login(who, display_name=who, metadata=metadata, known=known)
     case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
     return msgspec.structs.replace(login, groups=claims.groups(role, said), case_insensitive=case_insensitive)
 
@@ -384,7 +393,7 @@ def _check(role: Role) -> Sequence[str]:
                 field="allowed_redirect_uris",
             )
         return warnings  # the audience defaults to the client ID
-    if role.max_age:
+    if role.max_age and not role.accepts_oidc:
         raise InvalidArgument("max_age applies only to roles with role_type=oidc", field="max_age")
     if not (role.bound_audiences or role.bound_subject or role.bound_claims or role.params.token_bound_cidrs):
         raise InvalidArgument(
@@ -395,15 +404,24 @@ def _check(role: Role) -> Sequence[str]:
     return warnings
 
 
+_BINDINGS = ("bound_audiences", "bound_subject", "bound_claims", "token_bound_cidrs", "bound_cidrs")
+
+
 class _JwtRoles(Roles[Role]):
     """The roles of the `jwt` and `oidc` auth methods."""
 
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None
     ) -> RecordWithWarnings[Role]:
-        """Build a role. A new role with redirect URIs defaults to role_type=oidc, as in Vault."""
-        if before is None and ctx.data["allowed_redirect_uris"]:
-            before = Role(role_type="oidc")
+        """Build a role. Without role_type, a new role accepts JWTs, as in 0.2.0, and OIDC logins, as in Vault.
+
+        A role that binds nothing would accept every JWT of its issuer, so it accepts only OIDC logins.
+        """
+        if ctx.data["role_type"] is not None:
+            before = before and msgspec.structs.replace(before, is_untyped=False)
+        elif before is None:
+            is_oidc_only = ctx.data["allowed_redirect_uris"] and not any(ctx.data[name] for name in _BINDINGS)
+            before = Role(role_type="oidc") if is_oidc_only else Role(is_untyped=True)
         return await super().build_record(ctx, view, before)
 
 

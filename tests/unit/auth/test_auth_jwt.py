@@ -271,12 +271,10 @@ async def test_a_login_ends_with_its_role(signer: Issuer) -> None:
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 
-async def test_a_role_with_redirect_uris_is_an_oidc_role_unless_it_names_its_type(signer: Issuer) -> None:
-    role = CI | {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"}
-    node = await node_with(signer, role)
-    assert (await node.ask("read", "auth/jwt/role/ci"))["role_type"] == "oidc"
+async def test_a_role_without_a_type_accepts_a_jwt_even_if_it_has_redirect_uris(signer: Issuer) -> None:
+    node = await node_with(signer, CI | {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"})
+    assert (await node.ask("read", "auth/jwt/role/ci"))["role_type"] == "jwt"
+    assert await login(node, token(node, signer))
+    await node.ask("update", "auth/jwt/role/ci", {"role_type": "oidc"})
     with pytest.raises((InvalidArgument, Unauthenticated)):
         await login(node, token(node, signer))
-    await node.ask("update", "auth/jwt/role/direct", role | {"role_type": "jwt"})
-    await node.ask("update", "auth/jwt/role/direct", role)
-    assert await login(node, token(node, signer), "direct")

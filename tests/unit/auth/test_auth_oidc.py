@@ -147,3 +147,25 @@ async def test_a_token_is_not_renewed_after_the_mount_changes_its_provider(provi
         await node.ask("update", "auth/oidc/config", {"oidc_discovery_url": other.url, "oidc_client_id": "us"})
     with pytest.raises(FailedPrecondition, match="log in again"):
         await node.auth("auth/token/renew-self", token=token)
+
+
+async def test_a_role_without_a_type_accepts_both_kinds_of_login(provider: Issuer) -> None:
+    node = await node_with(provider, role_type=None, bound_claims={"team": "ops"})
+    claims = {"sub": "ada", "team": "ops", "iat": int(node.time), "exp": int(node.time) + 60}
+    direct = await node.core.handle(
+        node.request("update", "auth/oidc/login", {"jwt": provider.token(**claims)}, token="")
+    )
+    assert direct.auth is not None
+    for auth in (direct.auth, await finish(node, await begin(node, provider))):
+        await node.core.handle(node.request("update", "auth/token/renew-self", token=auth["client_token"]))
+    with pytest.raises((InvalidArgument, Unauthenticated)):  # an ID token, whose audience the role does not bind
+        await node.ask("update", "auth/oidc/login", {"jwt": provider.id_token}, token="")
+    await node.ask("update", "auth/oidc/role/staff", {"role_type": "jwt"})
+    with pytest.raises(InvalidArgument, match="not an OIDC role"):
+        await begin(node, provider)
+
+
+async def test_a_role_without_a_type_or_bindings_accepts_only_oidc_logins(provider: Issuer) -> None:
+    node = await node_with(provider, role_type=None)
+    assert await finish(node, await begin(node, provider))
+    assert (await node.ask("read", "auth/oidc/role/staff"))["role_type"] == "oidc"
