@@ -62,6 +62,23 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
             check_crl(listed, await view.get(f"revoked/{name}") or b"", certificate, issuer, now)
 
 
+async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: bytes) -> bool:
+    """Return whether a CRL of a CA lists a serial number.
+
+    issuer: the CA's name, in DER. key_id: the CA's key ID. Either is empty if it is unknown.
+    """
+    for name in await view.list("crls", limit=LISTS_MAX):
+        listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
+        if listed is None or (issuer and issuer != listed.issuer):
+            continue
+        if key_id and listed.key_id and key_id != listed.key_id:
+            continue
+        crl = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
+        if crl.get_revoked_certificate_by_serial_number(serial) is not None:
+            return True
+    return False
+
+
 async def fetch_next(
     context: PeriodicContext, view: StorageView, authorities: Callable[[StorageView], Awaitable[Sequence[str]]]
 ) -> bool:

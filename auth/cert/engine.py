@@ -43,6 +43,8 @@ SERVERS_MAX = 4
 
 _REFUSED = "the client certificate is missing, or no role accepts it"
 _PEM_BYTES_MAX = 64 * 1024
+_ISSUER = "certificate_issuer"
+"""Recorded with a token: the name of the client certificate's CA, as hexadecimal DER."""
 
 _CONFIG: Mapping[str, Field] = {
     "disable_binding": Boolean(
@@ -125,12 +127,19 @@ class CertMethod:
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
         """Re-evaluate a login for token renewal. The client must present a certificate with the same name and
-        CA key."""
+        CA key. With disable_binding, the CRLs are checked for the certificate of the login instead."""
         name, config = metadata.get("cert_name", ""), await _SETTINGS.load(view)
         role = await _ROLES.load(view, name)
         if role is None:
             return None
-        if not config.disable_binding:
+        if config.disable_binding:
+            issuer = bytes.fromhex(metadata.get(_ISSUER, ""))
+            key_id = bytes.fromhex(metadata["authority_key_id"].replace(":", ""))
+            if await lists.lists_serial(view, int(metadata["serial_number"]), issuer, key_id):
+                raise FailedPrecondition(
+                    "the client certificate that was used to log in was revoked: log in again with a new certificate"
+                )
+        else:
             try:
                 presented = _client_certificate(ctx)
                 await _check(ctx, view, role, presented)
@@ -197,6 +206,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             presented.name,
             display_name=role.display_name or name,
             metadata=said,
+            known={_ISSUER: presented.certificate.issuer.public_bytes().hex()},
             alias_metadata=said if kept else {},
             case_insensitive="/" not in presented.name,  # the path of a URI, such as a SPIFFE ID, is case-sensitive
         )

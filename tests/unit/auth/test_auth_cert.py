@@ -348,3 +348,16 @@ async def test_a_role_that_cannot_work_is_refused(authority: Authority, role: di
     with pytest.raises(InvalidArgument) as wrong:
         await node_with(authority, **role)
     assert wrong.value.field == field
+
+
+async def test_renewal_without_binding_fails_after_the_certificate_is_revoked(authority: Authority) -> None:
+    node = await node_with(authority)
+    await node.ask("update", "auth/cert/config", {"disable_binding": True})
+    lost = authority.issue("lost")
+    revoked, valid = [(await login(node, held))["client_token"] for held in (lost, authority.issue("valid"))]
+    await node.ask("update", "auth/cert/crls/other", {"crl": Authority("Other CA", NOW).revoke(lost)})
+    await node.ask("update", "auth/token/renew-self", token=revoked)
+    await node.ask("update", "auth/cert/crls/main", {"crl": authority.revoke(lost)})
+    await node.ask("update", "auth/token/renew-self", token=valid)
+    with pytest.raises(FailedPrecondition, match="was revoked"):
+        await node.ask("update", "auth/token/renew-self", token=revoked)
