@@ -371,7 +371,9 @@ def schema_of(declared: Mapping[str, Field], *, free_form: bool = False) -> dict
 def missing(spec: Field, name: str, within: str = "") -> InvalidArgument:
     """Return the error for a missing required parameter. within: the parent parameter, if any."""
     full_name = f"{within}.{name}" if within else name
-    return InvalidArgument(f"{full_name} is missing: {spec.help[:1].lower()}{spec.help[1:]}", field=full_name)
+    starts_with_acronym = any(letter.isupper() for letter in spec.help.partition(" ")[0][1:])
+    description = spec.help if starts_with_acronym else spec.help[:1].lower() + spec.help[1:]
+    return InvalidArgument(f"{full_name} is missing: {description}", field=full_name)
 
 
 def _integer(value: object, name: str, minimum: int, maximum: int) -> int:
