@@ -23,7 +23,7 @@ _EXPOSING = (Via(_UPDATE_METADATA, in_handler=True), Via(_PATCH_METADATA, Check.
 """The routes that change who can decrypt a secret. The right to patch, which tagging needs, is not enough."""
 
 LIST = Effect("secret.list", "list metadata/{path...}")
-READ = Effect("secret.read", "read data/{path...}")
+READ = Effect("secret.read", "read data/{path...}", (Via("read backup/{path...}", Check.NOT_EXCLUDED),))
 READ_KEYS = Effect("secret.read_keys", "read subkeys/{path...}")
 DESCRIBE = Effect("secret.describe", "read metadata/{path...}")
 WRITE = Effect(
@@ -31,6 +31,12 @@ WRITE = Effect(
     "update data/{path...}",
     (Via("update import/{path...}", in_handler=True), _IMPORT_MANY),
 )
+CHANGE_VALUE = Effect(
+    "secret.change_value",
+    "update data/{path...}",
+    (Via("update stages/{path...}", Check.NOT_EXCLUDED), Via("update rotation/{path...}", Check.NOT_EXCLUDED)),
+)
+"""Changing what a read returns. It has no AWS action, because resource policies name each of its routes separately."""
 PATCH = Effect("secret.patch", "patch data/{path...}")
 IMPORT = Effect("secret.import", "update import/{path...}", (_IMPORT_MANY,))
 IMPORT_MANY = Effect("secret.import_many", "update import")
@@ -93,10 +99,11 @@ AWS_ACTIONS: Mapping[Effect, str] = {
     WRITE_POLICY: "PutResourcePolicy",
     DELETE_POLICY: "DeleteResourcePolicy",
 }
-"""Every effect on an existing secret, with the action by which a resource policy denies it."""
+"""The effects on an existing secret, each with the action by which a resource policy denies it."""
 
 EFFECTS = (
     *AWS_ACTIONS,
+    CHANGE_VALUE,
     LIST,
     Effect("secret.restore", "update restore"),
     Effect("mount.read_config", "read config"),

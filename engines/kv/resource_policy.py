@@ -15,7 +15,7 @@ from typing import Any
 
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
 from holdfast.core.plugin.effects import Effect
-from holdfast.engines.kv.effects import AWS_ACTIONS, TAG, metadata_changes
+from holdfast.engines.kv.effects import AWS_ACTIONS, CHANGE_VALUE, TAG, metadata_changes
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
@@ -47,7 +47,7 @@ async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: E
 def _actions(ctx: HandlerContext, secret: Secret) -> set[str]:
     """Return the actions of the effects that the request's route always has, and of its changes to the metadata."""
     effects = [declared.effect for declared in ctx.effects if not declared.via.in_handler]
-    effects += metadata_changes(ctx, secret)
+    effects = [effect for effect in effects if effect is not CHANGE_VALUE] + metadata_changes(ctx, secret)
     assert ctx.effects, "every operation on a secret declares its effects"
     return {AWS_ACTIONS[effect] for effect in effects or (TAG,)}  # a patch that changes nothing counts as tagging
 

@@ -93,3 +93,24 @@ async def test_a_rotation_does_not_copy_a_disabled_version() -> None:
     await rig.passes()
     assert "disabled" in (await rig.ask("read", "rotation/app"))["problem"]
     assert len((await rig.ask("read", "metadata/app"))["versions"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("operation", "route", "data"),
+    [
+        ("update", "stages", {"stage": "AWSCURRENT", "move_to": "1", "remove_from": "2"}),
+        ("update", "rotation", {"rotator": "r"}),
+        ("read", "backup", {}),
+    ],
+)
+@pytest.mark.parametrize("rule", ['capabilities = ["deny"]', 'capabilities = ["list"]'])
+async def test_a_broad_grant_does_not_change_or_back_up_an_excluded_secret(
+    operation: str, route: str, data: dict[str, Any], rule: str
+) -> None:
+    node, token = await with_secret("*", "read", "update")
+    await node.ask("update", "secret/data/app", VALUE)
+    rules = f'path "secret/*" {{ capabilities = ["read", "update"] }}\npath "secret/data/app" {{ {rule} }}'
+    await node.ask("update", "sys/policies/acl/app", {"policy": rules})
+    with pytest.raises(PermissionDenied, match="data/<path>"):
+        await node.ask(operation, f"secret/{route}/app", data, token=token)
+    assert (await node.ask("read", "secret/subkeys/app", token=token))["subkeys"] == {"a": None}, "as in Vault"
