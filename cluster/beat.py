@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 
 BEAT_S = 0.5
-"""Sleeps of at least this length end at a multiple of it on the event loop's clock."""
+"""The wakeup interval that periodic tasks share, in seconds. Longer sleeps end at a multiple of this interval."""
 
 
 def until_beat_s(rest_s: float) -> float:
-    """Return the aligned sleep time in seconds, which differs from `rest_s` by at most half an interval."""
+    """Adjust the sleep time `rest_s` by at most half of BEAT_S, so that periodic tasks wake up together."""
     if rest_s < BEAT_S:
         return rest_s
     now_s = asyncio.get_running_loop().time()

@@ -22,7 +22,7 @@ class HsmSettings(Pkcs11Credentials, frozen=True, kw_only=True, tag="pkcs11"):
 
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
-    """The first message to a worker. `spent` is the digest of a rejected PIN."""
+    """The first message to an HSM worker process. `spent` is the digest of a PIN that the HSM rejected earlier."""
 
     settings: HsmSettings
     spent: str = ""

@@ -33,7 +33,7 @@ class _HsmUnavailable(Exception):
 
 
 class Hsm:
-    """The token in a node's configuration. `memory` is the file of RefusedCredentials."""
+    """The client for a node's PKCS#11 token. `memory` is the file that records rejected PINs (RefusedCredentials)."""
 
     def __init__(self, settings: HsmSettings, *, memory: Path | None = None) -> None:
         self._settings = settings

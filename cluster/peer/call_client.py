@@ -29,7 +29,7 @@ class _Pending:
 
 
 class _Channel:
-    """The owner of one call session and its pending calls."""
+    """One connection for remote calls to a peer, and the calls that await a response on it."""
 
     def __init__(self, limits: PeerLimits) -> None:
         self._limits = limits
@@ -159,7 +159,7 @@ class CallLink:
                 self._channel.session.abort("address_changed")
 
     def peer_is_back(self) -> None:
-        """Reset the backoff, because another session to the peer has opened."""
+        """Reset the redial backoff, because another connection to the peer has opened, so the peer is reachable."""
         self._backoff.reset()
         self._not_before = 0.0
 

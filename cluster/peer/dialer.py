@@ -49,8 +49,8 @@ class Dialer:
     ) -> None:
         """Create a dialer.
 
-        contexts: called on each dial, so that reloaded certificates take effect.
-        judge: accepts or rejects a peer's lineage.
+        contexts: returns the TLS contexts; called on each dial, so that reloaded certificates take effect.
+        judge: accepts or rejects a peer by its lineage (its history of recoveries from quorum loss).
         sessions: the set of all connected sessions.
         """
         self._contexts = contexts

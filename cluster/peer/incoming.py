@@ -22,11 +22,11 @@ class Incoming:
         counters: Counters,
         log: RateLimitedLog,
     ) -> None:
-        """Create the owner.
+        """Create the registry of incoming sessions.
 
-        admits: returns whether a node may open a session of a kind.
+        admits: returns whether a node may open a session of a kind (Raft messages or calls).
         handler: returns the handler for a kind, or None while there is none.
-        lineage: returns the lineage to send to every peer that connects.
+        lineage: returns this node's history of recoveries from quorum loss, which is sent to every peer that connects.
         reached_at: returns the address of this node's outgoing session to a peer, or an empty string.
         """
         self._admits = admits
@@ -97,9 +97,10 @@ class Incoming:
         session.send(Opening.WELCOME.value + self._lineage())
 
     def _refuse_copy(self, session: Session) -> None:
-        """Reject a second node with the same identity, such as a clone of a running machine.
+        """Reject a second peer that presents the same node id, such as a clone of a running machine.
 
-        The node that this node dials keeps its session. If the two displaced each other, neither could communicate.
+        The peer at the address that this node dials keeps its session. If each new session replaced the other's,
+        neither peer could communicate.
         """
         self._counters.refusals["runs_twice"] += 1
         self._log.warning(

@@ -46,12 +46,12 @@ def _deny_all(_node_id: str, _kind: Kind) -> bool:
 
 
 class PeerNetwork:
-    """Implements `Links` and `PeerCalls`. All methods are called from the event loop thread.
+    """The transport for Raft messages (`Links`) and calls (`PeerCalls`). Use it only on the event loop thread.
 
     node_id: the common name of this node's certificate.
     bind: the host:port to listen on.
     allow: returns whether a node that is not a peer may open an incoming session of a kind.
-    lineage: returns the lineage to send to every peer that connects.
+    lineage: returns this node's history of recoveries from quorum loss, which is sent to every peer that connects.
     judge: returns whether this node may talk to a peer with a given lineage.
     jitter: returns numbers in [0, 1) for the backoff; system randomness by default.
 
@@ -173,7 +173,10 @@ class PeerNetwork:
             self._incoming.drop_kind(Kind.REMOTE, "trust_changed")
 
     def serve_remote(self, name: str, handler: Handler) -> None:
-        """Register a handler for calls from other clusters. Caller names end as `tls.of_other_cluster` describes."""
+        """Register a handler for calls from other clusters.
+
+        The caller's name ends with the fingerprints of its certificate and its CA (`tls.of_other_cluster`).
+        """
         self._remote_calls.serve(name, handler)
 
     def remote(self, authorities: str, nodes: Mapping[str, str]) -> RemoteCluster:

@@ -68,7 +68,7 @@ class Outbox:
         return chunk
 
     def clear(self) -> None:
-        """Discard the queued bytes without counting them as taken."""
+        """Discard the queued bytes without counting them as sent."""
         self._pieces.clear()
         self.size = 0
 
@@ -91,11 +91,14 @@ class Opening(enum.Enum):
 
 
 Judge = Callable[[str, bytes], bool]
-"""Called with a dialled peer's node id and lineage before anything is sent. Returns whether to accept the peer."""
+"""Decides whether to accept a dialled peer, before anything is sent to it.
+
+The arguments are the peer's node id and its lineage (its history of recoveries from quorum loss).
+"""
 
 
 def accept_any_lineage(_peer: str, _lineage: bytes) -> bool:
-    """Accept every peer."""
+    """Accept every peer, whatever its lineage (its history of recoveries from quorum loss)."""
     return True
 
 
@@ -120,7 +123,7 @@ class Session(asyncio.Protocol):
 
     sessions: the set that contains this session while it is connected.
     expect: the required peer and kind of a dialled session; None for an accepted one.
-    judge: accepts or rejects a dialled peer's lineage.
+    judge: accepts or rejects a dialled peer by its lineage (its history of recoveries from quorum loss).
     sequence: the order in which connections were accepted.
     """
 

@@ -184,7 +184,7 @@ def certificates(content: bytes) -> str:
 
 @lru_cache(maxsize=64)
 def fingerprints(authorities: str) -> frozenset[str]:
-    """Return the fingerprints of PEM certificates, in the form that ends `of_other_cluster`."""
+    """Return the fingerprints of PEM certificates, in the form used to name the CA of a caller from another cluster."""
     parsed = x509.load_pem_x509_certificates(authorities.encode())
     return frozenset(fingerprint(certificate.public_bytes(Encoding.DER)) for certificate in parsed)
 

@@ -50,7 +50,7 @@ def accept(journal: Journal, commit: int, message: Append) -> AppendResult:
 
 
 def reaches(journal: Journal, at: Position) -> bool:
-    """Return whether the log matches a snapshot's log up to the snapshot's position. Raises Diverged."""
+    """Return whether the local log contains a snapshot's last entry. Raise Diverged if only the digests differ."""
     mine = journal.at(at.index)
     if mine is None or mine.term != at.term:
         return False

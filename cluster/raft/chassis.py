@@ -29,7 +29,7 @@ SOURCE_SHA256 = "e8bdf06797085d734df86e24ab4802fe87893dff77268565ec036f7ad4a1cfe
 
 _NEVER = 2**62
 _ROLES = (Role.FOLLOWER, Role.CANDIDATE, Role.LEADER)
-"""Indexed by pysyncobj's state number."""
+"""The Raft roles, indexed by pysyncobj's state number."""
 
 T = TypeVar("T")
 
@@ -110,7 +110,7 @@ class Chassis(SyncObj):
         check_source()
         self._built = False
         self.turns = 0
-        """Incremented whenever the role, term, leader or readiness may have changed."""
+        """A counter that is incremented whenever the Raft role, term, leader or leader readiness may have changed."""
         self._leader_id = ""
         self._links_transport = transport
         super().__init__(  # type: ignore[no-untyped-call]

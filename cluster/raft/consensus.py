@@ -15,7 +15,7 @@ import msgspec
 from holdfast.storage.batch import Batch, Record
 
 LARGE_RECORD_BYTES = 64 * 1024
-"""Reading, decrypting and sending 100 records of this size blocks the event loop for tens of milliseconds."""
+"""The size from which a record counts as large. Serving 100 of them blocks the event loop for tens of milliseconds."""
 
 
 class Role(enum.Enum):
@@ -132,10 +132,11 @@ class Consensus(Protocol):
         ...
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        """Return a token for `propose` if no pending proposal writes any of the keys, otherwise None.
+        """Check that no pending Raft proposal writes any of the keys. Return a marker for `propose`, or None if one
+        does.
 
-        A batch that is proposed immediately then sees these records as they are applied now, and needs no preconditions
-        on them. Only a ready leader returns a token.
+        A batch that is proposed immediately with the marker sees these records as they are now, and needs no
+        preconditions on them. Only a leader that has applied its term's first entry returns a marker.
         """
         ...
 
@@ -154,11 +155,15 @@ class Consensus(Protocol):
         ...
 
     def leader_term(self) -> int:
-        """Return the current term if this node is a ready leader, otherwise 0. As cheap as `leader_id`."""
+        """Return the current term if this node is the leader and has applied the term's first entry, otherwise 0.
+        Cheap.
+        """
         ...
 
     def contact(self) -> tuple[float, bool]:
-        """Return `quorum_contact_age_s` and whether this node is the only voter. Cheaper than `status`."""
+        """Return the seconds since the last quorum contact, and whether this node is the only voter. Cheaper than
+        `status`.
+        """
         ...
 
     def is_member(self) -> bool:

@@ -13,10 +13,10 @@ from holdfast.cluster.raft.membership import MEMBERS_MAX, ConfigurationHistory
 
 
 class Contacts:
-    """The contacts of the node `self_id`.
+    """The peers that the node `self_id` dials: the members in its log, and nodes that it learned of from messages.
 
     commit: returns the commit index.
-    on_change: called when the contacts changed and `refresh` must be called.
+    on_change: called when the peers changed and `refresh` must be called.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class Contacts:
         self.guests = addresses.keys() - named.keys()
 
     def meet(self, contacts: dict[str, str]) -> None:
-        """Add reported members that the local log does not list yet, or lists at another address."""
+        """Start dialling the members that another node reported, if the local log lacks them or has another address."""
         known = dict(self._configurations.current.contacts) | self._sent
         if not contacts.items() <= known.items():
             together = self._sent | contacts
@@ -75,13 +75,16 @@ class Contacts:
             self._on_change()
 
     def forget_sent(self) -> None:
-        """Drop the reported members, once the local log is up to date and lists the leader."""
+        """Forget the member addresses that other nodes reported, once the local log is up to date and lists the leader."""
         if self._sent:
             self._sent = {}
             self._on_change()
 
     def call_back(self, node_id: str, address: str) -> None:
-        """Dial a candidate that the local log does not list, to respond to it, until a leader makes contact."""
+        """Dial an election candidate that the local log does not list as a member, in order to respond to its request.
+
+        The candidate is dialled until this node hears from a leader.
+        """
         room = node_id in self._callers or len(self._callers) < MEMBERS_MAX
         if node_id not in self._known_members and address and self._callers.get(node_id) != address and room:
             self._callers[node_id] = address

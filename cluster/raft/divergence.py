@@ -21,7 +21,7 @@ from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Count, Digest
 from holdfast.proto.errors import Diverged
 
 SAMPLES_KEPT = 8
-"""How many samples a member's report may lag behind."""
+"""How many of its recent state digests the leader retains, to compare them with the reports of lagging members."""
 
 
 class StateMark(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -33,7 +33,7 @@ class StateMark(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 @dataclass
 class _Sample:
-    """The digests at one index, by node id."""
+    """The state digests that the replicas computed at one log index, by node id."""
 
     index: int
     digests: dict[str, bytes] = field(default_factory=dict)
@@ -46,18 +46,19 @@ class _Sample:
 
 
 class Comparison:
-    """The leader's side of the state comparison, for one term."""
+    """The leader's side of the check that all replicas have the same state digest. One instance per term."""
 
     def __init__(self, self_id: str) -> None:
         self._self_id = self_id
         self._samples: dict[int, _Sample] = {}
         self.sample = StateMark()
-        """The latest sample of the leader's state."""
+        """The latest state digest that the leader computed for comparison with the other replicas, with its log index.
+        """
         self.agreed = StateMark()
-        """The latest sample on which a majority agrees."""
+        """The latest state digest on which a majority of the voters agrees, with its log index."""
 
     def take(self, mark: StateMark, voters: Sequence[str]) -> None:
-        """Record a sample of the leader's state. Raises Diverged like `reported`."""
+        """Record the leader's state digest for comparison with the replicas. Raise Diverged if a majority disagrees."""
         if mark.index > self.sample.index:
             self.sample = mark
             self._samples[mark.index] = _Sample(mark.index, {self._self_id: mark.digest})
@@ -95,7 +96,7 @@ class Comparison:
 
 
 class FollowerComparison:
-    """A follower's side of the state comparison."""
+    """A follower's side of the check that all replicas have the same state digest."""
 
     def __init__(self) -> None:
         self._wanted: deque[int] = deque(maxlen=SAMPLES_KEPT)
@@ -104,7 +105,7 @@ class FollowerComparison:
         """The latest index at which this node's state matched a majority's."""
 
     def received(self, sample: StateMark, agreed: StateMark) -> None:
-        """Record the sample and the agreed digest from a heartbeat."""
+        """Record the two state digests in a heartbeat: the leader's latest, and the latest that a majority agrees on."""
         if sample.index and sample.index not in self._wanted:
             self._wanted.append(sample.index)
         if agreed.index > self._agreed.index:
@@ -115,7 +116,7 @@ class FollowerComparison:
         return max((index for index in self._wanted if index <= applied), default=0)
 
     def compare(self, own: StateMark) -> None:
-        """Compare the local digest with the agreed digest if their indexes match. Raises Diverged."""
+        """Raise Diverged if the local state digest differs from the majority's digest at the same log index."""
         if own.index == self._agreed.index:
             check(self._agreed, own.digest)
             self.compared_index = max(self.compared_index, own.index)
@@ -134,7 +135,7 @@ REPLACE_NODE_ADVICE = (
 
 
 def check(agreed: StateMark, own: bytes) -> None:
-    """Raise Diverged if the local digest differs from the agreed digest."""
+    """Raise Diverged if the local state digest differs from the one that a majority of the voters agrees on."""
     if own != agreed.digest:
         raise Diverged(
             f"this node's state at index {agreed.index} differs from that of a majority of the voters: its"

@@ -213,7 +213,10 @@ class Journal(LogEntries, JournalInterface):
             self._meta_changed = True
 
     def owed(self, term: int) -> int:
-        """Return the index that the log must reach under the leader of `term` before this member may vote again."""
+        """Return the index that the log must reach before this member may vote again, after its disk lost entries.
+
+        The index applies to entries that the member had acknowledged to the leader of `term`.
+        """
         return self._owed[1] if self._owed[0] == term else 0
 
     @property
@@ -240,11 +243,11 @@ class Journal(LogEntries, JournalInterface):
 
     @property
     def announced(self) -> Restart | None:
-        """The new start of the log, while a snapshot installation is announced but neither completed nor cancelled."""
+        """The position at which the log will restart, while a snapshot installation is in progress."""
         return self._restart
 
     def announce_restart(self, restart: Restart) -> None:
-        """Record that the state is about to be replaced. Takes effect with the next sync."""
+        """Record that a snapshot is about to replace the state, and where the log restarts. Durable with the next sync."""
         self._restart = restart
         self._deletes.pop(_RESTART, None)
         self._puts[_RESTART] = msgspec.msgpack.encode(restart)
@@ -256,7 +259,7 @@ class Journal(LogEntries, JournalInterface):
         self._deletes[_RESTART] = None
 
     def restart(self) -> None:
-        """Discard all entries and restart the log at the announced position, after the state was replaced."""
+        """Discard all entries and restart the log at the snapshot's position, after a snapshot replaced the state."""
         restart = self._restart
         assert restart is not None, "a restart is announced first"
         assert self._in_flight is None, "no sync is in progress"
@@ -356,11 +359,11 @@ class Journal(LogEntries, JournalInterface):
         raise AssertionError("the log is never cleared")
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803
-        """Truncate the log from an offset relative to the base."""
+        """Delete the log entries from an offset on. The offset is relative to the start of the uncompacted log."""
         self.truncate(self._base.index + entryFrom)
 
     def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803
-        """Compact the log up to an offset relative to the base."""
+        """Delete the log entries up to an offset. The offset is relative to the start of the uncompacted log."""
         self.compact(self._base.index + entryTo)
 
     def _destroy(self) -> None:

@@ -59,7 +59,7 @@ class Leadership:
         self._age_ms = 0
         self.heartbeat_due_s = now_s
         self._in_use = True
-        """Whether a read has used the lease since the last round."""
+        """Whether a read has relied on the leader lease since the last heartbeat broadcast."""
         self._broadcast_index = 0
         self._commit_due_s = float("inf")
         self._in_contact_until_s = float("-inf")
@@ -68,8 +68,9 @@ class Leadership:
         self._transfer_deadline_s = 0.0
         self.transfer_target = ""
         self.successor_notified = False
-        """Whether the latest transfer sent TimeoutNow. If so, the target may campaign even after the transfer is
-        aborted.
+        """Whether the latest leadership transfer told its target to start an election (TimeoutNow).
+
+        If so, the target may campaign even after the transfer is aborted.
         """
         self.noop_index = journal.last_index + 1
         self.commit = 0
@@ -157,7 +158,9 @@ class Leadership:
         return tolerated and bool(self._majority(1, lambda progress: int(progress.connected)))
 
     def confirm_reads(self) -> None:
-        """Respond to the ReadIndex requests whose round a quorum has acknowledged."""
+        """Respond to the ReadIndex requests for which a quorum has since acknowledged a heartbeat, confirming
+        leadership.
+        """
         if not self.rounds.waits:
             return
         self.rounds.echoed(self._majority(self._stamp, lambda progress: progress.stamp))
@@ -181,7 +184,10 @@ class Leadership:
         self._lease_until_s = float("-inf")
 
     def trim_index(self) -> int:
-        """Return the highest index that is durable on every member that keeps up. The others will need a snapshot."""
+        """Return the limit for log compaction: the highest index that is durable on every member in good standing.
+
+        Members that are out of contact or too far behind are not counted, and will need a snapshot.
+        """
         last = self._journal.last_index
         held = [p.match for p in self.progress.values() if p.match < last and self._keeps_up(p)]
         if self.held_from is not None and self._may_be_retained(self.held_from):
@@ -214,15 +220,17 @@ class Leadership:
 
     @property
     def has_news(self) -> bool:
-        """Whether a tick could commit entries, confirm reads or advance a transfer."""
+        """Whether the leader has work: entries to commit, reads to confirm or a leadership transfer to advance."""
         return self.rounds.waits or self.transferring or self.committable() > self.commit
 
     def broadcast_due(self, now_s: float) -> bool:
-        """Return whether a heartbeat or a read round is due."""
+        """Return whether AppendEntries must be sent to all members now, as a heartbeat or to confirm leadership for
+        reads.
+        """
         return now_s >= self.heartbeat_due_s or (self.rounds.has_open and self.read_ready)
 
     def broadcast(self, now_s: float) -> None:
-        """Start a round: send every connected member its missing entries, or a heartbeat."""
+        """Send every connected member its missing entries, or a heartbeat, under a new sequence number (a round)."""
         self._round_s = now_s
         self._stamp = max(self._stamp + 1, int(now_s * _STAMPS_PER_S))
         used = self._in_use or self._journal.last_index != self._broadcast_index
@@ -237,7 +245,7 @@ class Leadership:
                 self._replicate(node_id, progress, heartbeat=True)
 
     def committed(self, now_s: float) -> None:
-        """Schedule a Commit message, because the commit index advanced and no round is due to announce it."""
+        """Schedule a message that tells the followers the new commit index, because no heartbeat is due to carry it."""
         self._commit_due_s = min(self._commit_due_s, now_s + self._timing.commit_lag_s)
 
     def send_commit_if_due(self, now_s: float) -> None:
@@ -367,7 +375,7 @@ class Leadership:
     # Leadership transfer
 
     def begin_transfer(self, target: str, now_s: float) -> None:
-        """Start a transfer: pause proposals until `target` has the whole log, then send it TimeoutNow."""
+        """Start a leadership transfer: pause proposals until `target` has the whole log, then tell it to campaign."""
         self.transfer_target = target
         self.successor_notified = False
         self._transfer = Transfer.CATCHING_UP
@@ -375,11 +383,11 @@ class Leadership:
 
     @property
     def transferring(self) -> bool:
-        """Whether proposals are paused for a transfer."""
+        """Whether proposals are paused for a leadership transfer."""
         return self._transfer is not Transfer.NONE
 
     def drive_transfer(self, now_s: float) -> None:
-        """Send TimeoutNow once the target has caught up, or abort the transfer on timeout."""
+        """Tell the target of a leadership transfer to campaign once it has caught up, or abort the transfer on timeout."""
         if self._transfer is Transfer.NONE:
             return
         progress = self.progress.get(self.transfer_target)

@@ -13,23 +13,24 @@ ID_BYTES = 8
 """The length of a recovery id. Ids are random, so that two recoveries of the same cluster differ."""
 
 RECOVERIES_MAX = 128
-"""How many recoveries a lineage can hold."""
+"""The maximum number of recoveries from quorum loss that a cluster's recovery history (its lineage) can hold."""
 
 
 class LineageRelation(enum.Enum):
-    """The relation of a peer's lineage to this node's."""
+    """How a peer's history of recoveries from quorum loss (its lineage) relates to this node's."""
 
     SAME = "same"
     BEHIND = "behind"
-    """The peer has not seen one of this node's recoveries: it is joining, or it was excluded."""
+    """The peer has not seen one of this node's recoveries from quorum loss: it is joining, or the recovery excluded it.
+    """
     AHEAD = "ahead"
-    """The peer descends from a recovery that this node has not seen."""
+    """The peer's cluster went through a recovery from quorum loss that this node has not seen."""
     FOREIGN = "foreign"
-    """Two survivors were recovered separately, into two clusters."""
+    """After a quorum loss, two surviving nodes were recovered separately, into two clusters."""
 
 
 def compare_lineages(own: bytes, other: bytes) -> LineageRelation:
-    """Return the relation of `other` to `own`."""
+    """Compare a peer's history of recoveries from quorum loss (`other`) with this node's (`own`)."""
     if own == other:
         return LineageRelation.SAME
     if own.startswith(other):
@@ -45,13 +46,14 @@ class PeerDecision(enum.Enum):
     """Accept the peer, and record that the cluster already exists, so that this node does not bootstrap another."""
     REFUSE = "refuse"
     LEFT_BEHIND = "left behind"
-    """A recovery excluded this node: it must stop permanently."""
+    """The cluster was recovered from quorum loss without this node, which must stop permanently."""
 
 
 def judge(own: bytes, peer: bytes, *, log_complete: bool, has_led_or_heard: bool) -> PeerDecision:
-    """Decide how to treat a peer, from its lineage (DESIGN.md, "Recovery from quorum loss").
+    """Decide how to treat a peer, from its history of recoveries from quorum loss (its lineage; see DESIGN.md).
 
-    log_complete: `Journal.log_complete`. A node without it does not vote and is catching up, so it may be behind.
+    log_complete: whether this node's log reflects all its votes and acknowledgements. If not, the node does not vote
+        and is catching up, so it may not know of a recovery yet.
     has_led_or_heard: since this process started, it has been the leader or followed a leader other than this peer. Its
         cluster is then still working and the recovery was a mistake, which an operator must resolve.
     """

@@ -19,7 +19,10 @@ _log = structlog.get_logger(__name__)
 
 
 def lag(journal: Journal, limits: Limits, index: int) -> float:
-    """Return how far `index` is behind, as a fraction of the lag limit. `index` must not be below the base."""
+    """Return how far `index` is behind the end of the log, as a fraction of the lag that a member is allowed.
+
+    `index` must not be below the last compacted entry.
+    """
     last = journal.last_index
     return max((last - index) / limits.log_lag, journal.size_between(index, last) / limits.log_lag_bytes)
 

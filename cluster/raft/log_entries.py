@@ -30,17 +30,17 @@ class LogEntries:
 
     @property
     def last(self) -> Entry | Position:
-        """The last entry, or the base of an empty log."""
+        """The last log entry, or the position of the last compacted entry if the log is empty."""
         return self._entries[-1] if self._entries else self._base
 
     def entry(self, index: int) -> Entry:
-        """Return the entry at an index after the base."""
+        """Return the log entry at an index that has not been compacted."""
         offset = index - self._base.index - 1
         assert 0 <= offset < len(self._entries), f"no entry {index} in the log"
         return self._entries[offset]
 
     def at(self, index: int) -> Entry | Position | None:
-        """Return the entry at an index, the base at the base's index, or None outside the log."""
+        """Return the log entry at an index, only the position for the last compacted entry, or None outside the log."""
         offset = index - self._base.index - 1
         if offset == -1:
             return self._base
@@ -64,12 +64,14 @@ class LogEntries:
         return self._trimmed_bytes if offset == -1 else self._ends[offset]
 
     def size_between(self, after: int, until: int) -> int:
-        """Return the payload size in bytes of the entries in (`after`, `until`]. Neither may be below the base."""
+        """Return the payload bytes of the entries in (`after`, `until`]. Neither may precede the last compacted entry."""
         return self._payload_until(until) - self._payload_until(after)
 
     def before_tail(self, end: int, *, count: int, bytes_max: int) -> int:
-        """Return the index before the tail that ends at `end`, or the base if the tail reaches it. The tail has at most
-        `count` entries and `bytes_max` of payload.
+        """Return the index just before the most recent entries up to `end`, which compaction must retain.
+
+        Those are at most `count` entries and `bytes_max` of payload. The result is never below the last compacted
+        entry.
         """
         if end - self._base.index <= 0:
             return self._base.index
@@ -95,7 +97,7 @@ class LogEntries:
         self.last_index = from_index - 1
 
     def _trim(self, to_index: int) -> None:
-        """Drop the entries up to and including `to_index`, which becomes the base."""
+        """Compact the log: drop the entries up to and including `to_index`."""
         base, count = position(self.entry(to_index)), to_index - self._base.index
         self._trimmed_bytes = self._ends[count - 1]
         del self._entries[:count]

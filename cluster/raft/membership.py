@@ -112,7 +112,7 @@ class Step(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ConfigurationHistory:
-    """The configuration at the log's base, and every later configuration."""
+    """The membership configuration as of the last compacted log entry, and every later configuration."""
 
     def __init__(self, base: Step) -> None:
         self._steps = [base]

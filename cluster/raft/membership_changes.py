@@ -84,7 +84,7 @@ class MemberChanges:
             self._append(self._journal.configurations.current.without(node_id))
 
     def applied(self, index: int) -> OnChangeDone | None:
-        """Remove and return the waiter of the change that was applied at `index`."""
+        """Remove and return the callback that waits for the membership change that was applied at `index`."""
         return self._waiting.pop(index, None)
 
     def fail(self, error: Callable[[], HoldfastError]) -> None:

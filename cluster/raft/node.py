@@ -84,8 +84,8 @@ class RaftNode:
 
     initial_members: the members of a new cluster, identical on every node. A node that is not listed starts outside the
         cluster and waits to be contacted. Ignored if the journal already holds a log.
-    on_left_behind: called, before the node stops, with the lineage of a recovery that excluded this node. It must
-        ensure that the node never starts with this data again.
+    on_left_behind: called, before the node stops, if the cluster was recovered from quorum loss without this node. It
+        receives the ids of the cluster's recoveries, and must ensure that the node never starts with this data again.
     """
 
     amend: Callable[[Batch], Batch] | None = None
@@ -446,21 +446,23 @@ class RaftNode:
         return await future
 
     def stage_content(self) -> Reception:
-        """Return a staging area for the content of a snapshot file, dropping any previously prepared content."""
+        """Return a staging store into which a snapshot file is unpacked for a restore. Drops any earlier staged data."""
         self._running().restores.drop()
         return self._state.stage()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
-        """Register the staged content of a snapshot file, which must be complete, synced and closed."""
+        """Register an unpacked snapshot file as ready to restore. Its staging store must be complete, synced and
+        closed.
+        """
         machine = self._running()
         self._guarded(lambda: machine.prepare_content(sha256, content))
 
     def content_prepared(self, sha256: bytes) -> bool:
-        """Return whether the content of a snapshot file is prepared."""
+        """Return whether a snapshot file has been unpacked and is ready to restore."""
         return self._running().restores.has(sha256)
 
     def give_up_content(self, sha256: bytes) -> Reception | None:
-        """Release a file's prepared content if no restore needs it. The caller discards it before staging again."""
+        """Release an unpacked snapshot file if no restore needs it. The caller deletes it before unpacking another."""
         restores = self._running().restores
         return restores.drop() if restores.has(sha256) and restores.wanted != sha256 else None
 
@@ -469,13 +471,14 @@ class RaftNode:
         return self._running().restores.wanted
 
     def content_in_log(self, sha256: bytes) -> bool:
-        """Return whether the log holds a RESTORE entry for this content, which a member may still have to apply."""
+        """Return whether the log holds a restore of this snapshot file, which a member may still have to apply."""
         log = self._running().log
         entries = log.between(log.base.index + 1, count=log.last_index, bytes_max=1 << 62)
         return any(entry.kind is Kind.RESTORE and decode(entry).sha256 == sha256 for entry in entries)
 
     async def restore(self, restoration: Restoration, *, timeout_s: float) -> int:
-        """Replace the cluster's state with prepared content, and return the log index of the restore.
+        """Replace the cluster's state with a snapshot file that was already unpacked, and return the restore's log
+        index.
 
         Raises NotLeader, Conflict or OutcomeUnknown.
         """
@@ -494,11 +497,14 @@ class RaftNode:
 
     @property
     def lineage(self) -> bytes:
-        """The recoveries that this node's configuration descends from; sent to every peer that connects."""
+        """The ids of this cluster's past recoveries from quorum loss; sent to every peer that connects."""
         return b"" if self._machine is None else self._machine.log.configurations.current.lineage
 
     def judge(self, peer: str, lineage: bytes) -> bool:
-        """Return whether this node may talk to a dialled peer. Stop the node if the peer's lineage excludes it."""
+        """Return whether this node may talk to a dialled peer.
+
+        Stop the node if the peer shows that the cluster was recovered from quorum loss without this node.
+        """
         machine = self._machine
         if machine is None or self._ended:
             return False
@@ -654,7 +660,10 @@ class RaftNode:
 
 
 def _transfer_timeout_error(leadership: Leadership | None) -> HoldfastError:
-    """Return the error for a transfer that timed out. After TimeoutNow was sent, the transfer may still happen."""
+    """Return the error for a leadership transfer that timed out.
+
+    If the target was already told to campaign (TimeoutNow), the transfer may still happen.
+    """
     if leadership is None or leadership.successor_notified:
         return OutcomeUnknown(
             "the leadership transfer was not confirmed in time and may still happen; check which node is the"

@@ -18,7 +18,7 @@ RunJob = Callable[[Job, OnJobDone], None]
 
 
 WAITING_MAX = 128
-"""The number of waiting messages above which redundant ones are dropped."""
+"""When more messages than this wait for a log sync, redundant acknowledgements among them are dropped."""
 
 
 class Outbox:

@@ -66,7 +66,7 @@ class Progress:
         return self.match >= self.owed and not self.lost_entries
 
     def window_is_open(self, *, window_bytes: int, window_messages: int) -> bool:
-        """Return whether entries may be sent now."""
+        """Return whether flow control allows the leader to send this follower more entries now."""
         return (
             self.mode is Mode.PIPELINE
             and self._in_flight_bytes < window_bytes
@@ -83,7 +83,8 @@ class Progress:
     def acknowledged(self, index: int, latest_stamp: int) -> None:
         """Record that the follower durably has the leader's log up to `index`.
 
-        latest_stamp: the latest round that has started. Any later round is sent after `index` became durable there.
+        latest_stamp: the sequence number of the leader's latest AppendEntries broadcast. Any later broadcast is sent
+            after `index` became durable on the follower.
         """
         if self.lost_entries and index >= self.owed:
             self.lost_entries = False  # the messages were only reordered
@@ -97,10 +98,11 @@ class Progress:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
 
     def finished_round_in_time(self, commit: int, now_s: float, *, within_s: float) -> bool:
-        """Return whether a catch-up round has just finished and took at most `within_s`.
+        """Return whether a learner has just finished a catch-up round (Raft thesis 4.2.1) in at most `within_s`.
 
-        Rounds are consecutive, and the first call starts the first. The member does not have to reach the current
-        commit index: under steady load, a member that is slower than the quorum never does.
+        A round ends when the learner reaches the commit index of the round's start. Rounds are consecutive, and the
+        first call starts the first. The learner does not have to reach the current commit index: under steady load, a
+        member that is slower than the quorum never does.
         """
         if self.round_end is None:
             self.round_end, self.round_began_s = commit, now_s
@@ -113,8 +115,8 @@ class Progress:
     def rejected(self, index: int, hint: int, stamp: int) -> None:
         """Record that the follower's log does not match at `index`, and retry from `hint`.
 
-        A rejection proves that acknowledged entries were lost only if its round started after the acknowledgement
-        arrived. An earlier message may have overtaken those entries.
+        A rejection proves that the follower lost acknowledged entries only if the rejected message was sent after the
+        acknowledgement arrived. An earlier message may have overtaken those entries.
         """
         if index <= self.match:
             if stamp > self._match_stamp:
@@ -125,8 +127,10 @@ class Progress:
         self._restart()
 
     def gives_no_vote(self, owes: int, hint: int) -> None:
-        """Handle a follower's durable confirmation that it will not vote before it reaches `owes` (0: no confirmation).
-        Replication then restarts from `hint`, as for a new member.
+        """Handle the confirmation of a follower whose disk lost entries that it will not vote until it has them again.
+
+        `owes` is the index that its log must reach, or 0 if it has not confirmed. Replication then restarts from
+        `hint`, as for a new member.
         """
         if self.lost_entries and owes >= self.owed:
             self.lost_entries = False

@@ -83,8 +83,10 @@ class Proposals:
 
     @property
     def due(self) -> bool:
-        """Whether a group should be appended now. While other groups are in flight, a group grows until it is full,
-        because an entry costs each node the same however many batches share it.
+        """Whether the queued proposals should be appended now, together as one log entry.
+
+        While earlier entries are being replicated, proposals wait until they fill an entry, because an entry costs each
+        node the same however many batches share it.
         """
         return bool(self._queue) and (
             len(self._appended) < self._groups_in_flight
@@ -128,7 +130,7 @@ class Proposals:
         return group
 
     def appended(self, index: int, term: int, group: Sequence[Proposal]) -> None:
-        """Record that the group was appended as the entry at (`index`, `term`)."""
+        """Record that a group of proposals was appended as the log entry at (`index`, `term`)."""
         size = sum(len(proposal.encoded) for proposal in group)
         self._appended[index] = (term, group)
         self._appended_bytes[index] = size

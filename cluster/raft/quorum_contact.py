@@ -37,7 +37,7 @@ class QuorumContact:
         """The time of the last confirmed contact, or of the node's start if there was none."""
 
     def silence_ended(self, now_s: float) -> None:
-        """Require new proof of contact, because messages that arrive after a silence may be stale."""
+        """Require new proof that the leader has a quorum, because its messages after a long silence may be stale."""
         self._proved = False
         self._question = self._new_question()
         self._asked_s[self._question] = self._due_s = now_s
@@ -45,7 +45,7 @@ class QuorumContact:
             del self._asked_s[next(iter(self._asked_s))]
 
     def reported(self, contact_s: float) -> None:
-        """Record the contact time that the leader reports, if contact has been proved."""
+        """Record the leader's reported time of quorum contact, unless its messages may be stale after a long silence."""
         if self._proved:
             self.known_s = max(self.known_s, contact_s)
 
@@ -59,7 +59,7 @@ class QuorumContact:
         return not self._proved
 
     def question_due(self, now_s: float) -> int | None:
-        """Return the id of the ReadIndex request to send now, or None."""
+        """Return the id of the ReadIndex request to send now to verify that the leader has a quorum, or None."""
         return None if self._proved or now_s < self._due_s else self._question
 
     def record_request(self, now_s: float, *, sent: bool) -> None:
@@ -67,11 +67,13 @@ class QuorumContact:
         self._due_s = now_s + (self._timing.quorum_timeout_s if sent else self._timing.heartbeat_s)
 
     def owns_request(self, question: int) -> bool:
-        """Return whether a request id belongs to a request that proves contact."""
+        """Return whether a ReadIndex request id belongs to a request that verifies quorum contact, rather than to a
+        read.
+        """
         return question in self._asked_s or question == self._question
 
     def record_response(self, question: int, index: int | None, now_s: float) -> None:
-        """Handle the response to a request. `index` is None if the responder is not the leader."""
+        """Handle the response to a ReadIndex request that verifies quorum contact. `index` is None from a non-leader."""
         if index is not None:
             self.known_s = max(self.known_s, self._asked_s.get(question, self.known_s))
         if question != self._question:
