@@ -184,7 +184,7 @@ class Leadership:
         self._lease_until_s = float("-inf")
 
     def trim_index(self) -> int:
-        """Return the limit for log compaction: the highest index that is durable on every member in good standing.
+        """Return the limit for log compaction: the highest index that is durable on every member that keeps up.
 
         Members that are out of contact or too far behind are not counted, and will need a snapshot.
         """
