@@ -75,7 +75,9 @@ class Contacts:
             self._on_change()
 
     def forget_sent(self) -> None:
-        """Forget the member addresses that other nodes reported, once the local log is up to date and lists the leader."""
+        """Forget the member addresses that other nodes reported, once the local log is up to date and
+        lists the leader.
+        """
         if self._sent:
             self._sent = {}
             self._on_change()

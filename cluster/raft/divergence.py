@@ -105,7 +105,9 @@ class FollowerComparison:
         """The latest index at which this node's state matched a majority's."""
 
     def received(self, sample: StateMark, agreed: StateMark) -> None:
-        """Record the two state digests in a heartbeat: the leader's latest, and the latest that a majority agrees on."""
+        """Record the two state digests in a heartbeat: the leader's latest, and the latest that a
+        majority agrees on.
+        """
         if sample.index and sample.index not in self._wanted:
             self._wanted.append(sample.index)
         if agreed.index > self._agreed.index:

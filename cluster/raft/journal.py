@@ -247,7 +247,9 @@ class Journal(LogEntries, JournalInterface):
         return self._restart
 
     def announce_restart(self, restart: Restart) -> None:
-        """Record that a snapshot is about to replace the state, and where the log restarts. Durable with the next sync."""
+        """Record that a snapshot is about to replace the state, and where the log restarts. Durable
+        with the next sync.
+        """
         self._restart = restart
         self._deletes.pop(_RESTART, None)
         self._puts[_RESTART] = msgspec.msgpack.encode(restart)

@@ -387,7 +387,9 @@ class Leadership:
         return self._transfer is not Transfer.NONE
 
     def drive_transfer(self, now_s: float) -> None:
-        """Tell the target of a leadership transfer to campaign once it has caught up, or abort the transfer on timeout."""
+        """Tell the target of a leadership transfer to campaign once it has caught up, or abort the
+        transfer on timeout.
+        """
         if self._transfer is Transfer.NONE:
             return
         progress = self.progress.get(self.transfer_target)

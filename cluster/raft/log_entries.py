@@ -64,7 +64,9 @@ class LogEntries:
         return self._trimmed_bytes if offset == -1 else self._ends[offset]
 
     def size_between(self, after: int, until: int) -> int:
-        """Return the payload bytes of the entries in (`after`, `until`]. Neither may precede the last compacted entry."""
+        """Return the payload bytes of the entries in (`after`, `until`]. Neither may precede the last
+        compacted entry.
+        """
         return self._payload_until(until) - self._payload_until(after)
 
     def before_tail(self, end: int, *, count: int, bytes_max: int) -> int:

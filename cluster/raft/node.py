@@ -446,7 +446,9 @@ class RaftNode:
         return await future
 
     def stage_content(self) -> Reception:
-        """Return a staging store into which a snapshot file is unpacked for a restore. Drops any earlier staged data."""
+        """Return a staging store into which a snapshot file is unpacked for a restore. Drops any
+        earlier staged data.
+        """
         self._running().restores.drop()
         return self._state.stage()
 

@@ -45,7 +45,9 @@ class QuorumContact:
             del self._asked_s[next(iter(self._asked_s))]
 
     def reported(self, contact_s: float) -> None:
-        """Record the leader's reported time of quorum contact, unless its messages may be stale after a long silence."""
+        """Record the leader's reported time of quorum contact, unless its messages may be stale after
+        a long silence.
+        """
         if self._proved:
             self.known_s = max(self.known_s, contact_s)
 
@@ -73,7 +75,9 @@ class QuorumContact:
         return question in self._asked_s or question == self._question
 
     def record_response(self, question: int, index: int | None, now_s: float) -> None:
-        """Handle the response to a ReadIndex request that verifies quorum contact. `index` is None from a non-leader."""
+        """Handle the response to a ReadIndex request that verifies quorum contact. `index` is None
+        from a non-leader.
+        """
         if index is not None:
             self.known_s = max(self.known_s, self._asked_s.get(question, self.known_s))
         if question != self._question:
