@@ -6,7 +6,6 @@ _SEALED_NODE = "test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_t
 _AUDITED_SEAL = (f"tests/unit/core/test_core_audit.py::{_SEALED_NODE}",)
 _UNRECORDED = "tests/unit/core/test_core_audit.py::test_nothing_is_proposed_or_refused_before_a_device_has_the_decision"
 
-_SHARED = ("tests/property/core/test_core_shared_decisions.py::test_a_read_is_the_same_as_without_a_cache",)
 _KEPT = ("tests/property/core/test_core_decision_cache.py::test_nothing_outlives_what_allowed_it",)
 
 
@@ -16,6 +15,10 @@ def _settled(name: str) -> tuple[str, ...]:
 
 def _life(name: str) -> tuple[str, ...]:
     return (f"tests/unit/core/test_core_token_life.py::{name}",)
+
+
+def _fleet(name: str) -> tuple[str, ...]:
+    return (f"tests/unit/core/test_core_fleet.py::test_{name}",)
 
 
 def _cache(name: str) -> tuple[str, ...]:
@@ -97,7 +100,7 @@ MUTANTS = (
         "core/policy/store.py",
         "rendered if any(rendered) else ()",
         "()",
-        _SHARED,
+        _fleet("tokens_whose_templates_render_differently_share_no_decision"),
     ),
     Mutant(
         "permissions_decisions_are_shared_between_namespaces",
@@ -105,7 +108,7 @@ MUTANTS = (
         "core/policy/store.py",
         "grants = known.scope.uuid, is_root,",
         "grants = is_root,",
-        _SHARED,
+        _fleet("tokens_of_different_namespaces_share_no_decision"),
     ),
     Mutant(
         "permissions_a_shared_decision_ignores_bound_cidrs",
@@ -113,7 +116,7 @@ MUTANTS = (
         "core/reads/decision_cache.py",
         " or (entry.bound_cidrs and not address_allowed(entry, request.remote_address))",
         "",
-        _SHARED,
+        _fleet("a_shared_decision_does_not_admit_a_token_outside_its_networks"),
     ),
     Mutant(
         "permissions_a_secret_is_kept_although_it_was_changed",

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import hypothesis.strategies as st
 import pytest
-from hypothesis import given, note, settings
+from hypothesis import Phase, given, note, settings
 from support.core_node import CoreNode
 from support.examples import examples
 from support.other_engines import DoorMethod
@@ -134,7 +134,7 @@ class World:
         ], self.lines
 
 
-@settings(max_examples=examples(10), deadline=None)
+@settings(max_examples=examples(10), deadline=None, phases=[Phase.reuse, Phase.generate])  # seeds do not shrink
 @given(st.integers(0, 2**32), st.sampled_from([BUDGET_BYTES, BUDGET_BYTES, 100_000]))
 def test_a_read_is_the_same_as_without_a_cache(seed: int, budget_bytes: int) -> None:
     async def main() -> None:

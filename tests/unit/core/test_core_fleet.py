@@ -67,6 +67,28 @@ async def test_tokens_whose_templates_render_differently_share_no_decision() -> 
             await node.ask("read", "secret/data/ann/x", token=bob, as_stored=True)
 
 
+async def test_tokens_of_different_namespaces_share_no_decision() -> None:
+    node, (outer,) = await create_fleet("n/secret/*", ["a"])
+    await node.ask("update", "sys/namespaces/n")
+    await node.ask("update", "sys/mounts/secret", {"type": "kv"}, namespace="n")
+    await node.ask("update", "secret/data/x", {"data": {}}, namespace="n")
+    inner = await node.token_by("auth/token/create", {"policies": ["p0"]}, namespace="n")
+    for _ in range(2):
+        await node.ask("read", "secret/data/x", token=outer, namespace="n")
+        with pytest.raises(PermissionDenied):
+            await node.ask("read", "secret/data/x", token=inner, namespace="n")
+
+
+async def test_a_shared_decision_does_not_admit_a_token_outside_its_networks() -> None:
+    node, _ = await create_fleet("secret/*", ["a"])
+    await node.ask("update", "auth/token/roles/bound", {"token_bound_cidrs": ["10.0.0.0/24"]})
+    token = await node.token_by("auth/token/create/bound", {"policies": ["p0"]})
+    for _ in range(3):
+        await node.ask("read", "secret/data/a/x", token=token, remote_address="10.0.0.1:1", as_stored=True)
+        with pytest.raises(Unauthenticated):
+            await node.ask("read", "secret/data/a/x", token=token, remote_address="192.0.2.1:1", as_stored=True)
+
+
 def test_no_cached_decision_can_be_for_a_path_that_the_decision_key_ignores() -> None:
     name = store._IDENTITY_MOUNT.removesuffix("/")
     assert name in mounts.RESERVED
