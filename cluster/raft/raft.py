@@ -169,7 +169,7 @@ class Raft(Chassis):
         self._votes_held_until_s = clock() + timing.election_min_s  # it may have followed a leader before a restart
         self._votes_sent_s = float("-inf")
         self._leader_gone = False
-        """Whether the leader's session changed, or the leader stepped down, since its last message."""
+        """Whether, since the leader's last message, its connection opened or closed or it stepped down."""
         self._stepped_s = clock()
         self._resumed_s = float("-inf")
         self._connected: set[str] = set()
@@ -259,13 +259,16 @@ class Raft(Chassis):
     def settled(self, keys: Iterable[bytes]) -> int | None:
         """Return a marker of the current log position if no pending proposal writes any of the keys, otherwise None.
 
-        Once the term's no-op is applied, all unapplied entries are this leader's own, and later proposals are ordered
-        later. Only its pending proposals can therefore precede a new batch.
+        A batch that is proposed immediately then needs no preconditions on those keys. Once the leader has applied its
+        term's first entry, only its own pending proposals can precede a new batch.
         """
         return self.moment if self.ready and not self.proposals.write_any(keys) else None
 
     def read(self, on_done: OnBarrier) -> Barrier:
-        """Add a read barrier. Raises Overloaded, or the Fatal that stopped this node."""
+        """Register a linearizable read, which waits until the local state holds every acknowledged write.
+
+        Raises Overloaded, or the Fatal that stopped this node.
+        """
         self._check_usable()
         leadership = self.leadership
         if leadership is not None and leadership.read_ready and leadership.holds_lease(self._clock()):
@@ -293,7 +296,7 @@ class Raft(Chassis):
             self._request_maintenance()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
-        """Register the staged content that a restore needs."""
+        """Register the unpacked records of a snapshot file, which a restore needs."""
         self.restores.prepare(sha256, content)
         self._request_maintenance()
 
@@ -334,7 +337,7 @@ class Raft(Chassis):
         return max(0.0, now_s - self._contact.known_s)
 
     def contact(self) -> tuple[float, bool]:
-        """Return `quorum_contact_age_s` and whether this node is the only voter."""
+        """Return the seconds since the last confirmed quorum contact, and whether this node is the only voter."""
         return self.quorum_contact_age_s(), self.log.configurations.voters == (self.node_id,)
 
     # The tick
@@ -535,7 +538,7 @@ class Raft(Chassis):
         self.election_deadline_s = now_s + self._SyncObj__generateRaftTimeout()
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
-        """Return a randomized election timeout. An ineligible node waits longer, so that eligible nodes go first."""
+        """Return a randomized election timeout. A node that cannot serve, such as a sealed one, waits longer."""
         spread = self._timing.election_max_s - self._timing.election_min_s
         timeout = self._timing.election_min_s + spread * self._rng.random()
         return timeout if self.eligible else timeout + self._timing.election_max_s
@@ -566,8 +569,10 @@ class Raft(Chassis):
         return self.election_deadline_s + self._tolerance_s
 
     def _note_not_leading(self, node_id: str) -> None:
-        """Stop tolerating the silence of `node_id`, if it is the leader. All followers learn this at the same moment,
-        so each waits for a random time to avoid a split vote."""
+        """If `node_id` is the leader, treat it as gone: start an election without the extra wait for a slow leader.
+
+        All followers learn this at the same moment, so each waits for a random time to avoid a split vote.
+        """
         if node_id != self.leader_id:
             return
         if self._tolerance_s and self.election_deadline_s < self._clock():
@@ -576,12 +581,12 @@ class Raft(Chassis):
         self._leader_gone = True
 
     def _awaits_leader(self, now_s: float) -> bool:
-        """Whether this node still tolerates its leader's silence, and therefore supports no other candidate."""
+        """Whether this node still considers its silent leader slow rather than dead, and so supports no candidate."""
         tolerance_s = self._tolerance_s
         return tolerance_s > 0 and now_s < self.leader_contact_s + self._timing.election_min_s + tolerance_s
 
     def _holds_votes(self, now_s: float) -> bool:
-        """Return whether this node has promised a leader to grant no vote in any term (see `lease.py`)."""
+        """Return whether this node has promised to grant no vote for now, which the leader's lease relies on."""
         return self.role is Role.LEADER or now_s < self._votes_held_until_s
 
     def _leader_is_alive(self, now_s: float) -> bool:
@@ -909,7 +914,10 @@ class Raft(Chassis):
             self._reporting.compare(own)
 
     def _report_mismatch(self, index: int, other: str) -> None:
-        """Log a state mismatch with another node that no majority has resolved, and schedule a scrub."""
+        """Log that another node's state digest differs while no majority decides which is right.
+
+        Also schedule a verification of the local records (a scrub).
+        """
         if other not in self._mismatched_peers:
             self._mismatched_peers.add(other)
             _log.error(
@@ -991,7 +999,7 @@ class Raft(Chassis):
 
     @property
     def eligible(self) -> bool:
-        """Whether this node can be the active node: it is unsealed and is not waiting for a restored snapshot."""
+        """Whether this node can be the active node: it is unsealed, and no restore is waiting for a snapshot file."""
         return self._announced_eligible and not self.restores.wanted
 
     @eligible.setter
@@ -1037,7 +1045,7 @@ class Raft(Chassis):
         self._request_maintenance()
 
     def transfer(self, target: str) -> None:
-        """Start a leadership transfer to one of `Leadership.successors`."""
+        """Start a leadership transfer to a voter that is connected and keeping up."""
         assert self.leadership is not None, "only a leader hands leadership over"
         self.leadership.begin_transfer(target, self._clock())
         self._request_maintenance()
@@ -1223,8 +1231,10 @@ class Raft(Chassis):
             on_done(entry.index)
 
     def _apply_restore(self, entry: Entry) -> None:
-        """Replace the state with the staged content. A crash before the replacement leaves the old state, which replays
-        this entry; a crash after it leaves the state as of this entry.
+        """Apply a restore entry: replace the state with the records that were unpacked from its snapshot file.
+
+        A crash before the replacement leaves the old state, which replays this entry; a crash after it leaves the state
+        as of this entry.
         """
         restoration = restore.decode(entry)
         if not restoration.allowed(self.machine):

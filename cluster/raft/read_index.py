@@ -49,7 +49,7 @@ class ReadIndexQueries:
         self._due_s = float("-inf")
 
     def step(self, now_s: float, applied: int) -> None:
-        """Send the requests that are due, and release the reads that `applied` satisfies."""
+        """Send the ReadIndex requests that are due, and resume the reads that wait for the index `applied` or less."""
         if not self._barriers.count:
             return
         leader_id = self._leader_id()
@@ -63,7 +63,7 @@ class ReadIndexQueries:
         self._barriers.applied(applied)
 
     def prove_contact(self, now_s: float) -> None:
-        """Send the request that proves that the leader's messages are fresh, if it is due."""
+        """Send a ReadIndex request, if one is due, to verify that the leader still has a quorum after a silence."""
         leader_id = self._leader_id()
         question = self._contact.question_due(now_s) if leader_id else None
         if question is not None:

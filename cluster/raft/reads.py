@@ -53,15 +53,18 @@ class ReadRounds:
         self._open[key] = on_index
 
     def begin(self, stamp: int, commit: int) -> None:
-        """Assign the queued requests to the round `stamp`, which is being sent. `commit` must be the current commit
-        index and must cover an entry of the leader's term.
+        """Assign the queued ReadIndex requests to the heartbeat that is being sent, whose sequence number is `stamp`.
+
+        `commit` must be the current commit index and must cover an entry of the leader's term.
         """
         if self._open:
             self._rounds.append((stamp, commit, self._open))
             self._open = {}
 
     def echoed(self, stamp: int) -> None:
-        """Respond to the requests of all rounds up to `stamp`, which a quorum has acknowledged."""
+        """Respond to the ReadIndex requests that waited for heartbeats up to number `stamp`, now acknowledged by a
+        quorum.
+        """
         while self._rounds and self._rounds[0][0] <= stamp:
             _, index, questions = self._rounds.popleft()
             self._waiting.difference_update(questions)
@@ -83,7 +86,7 @@ OnBarrier = Callable[[int | HoldfastError], None]
 
 
 class Barrier:
-    """One waiting read. It leaves its group as soon as it is resolved."""
+    """One linearizable read that waits for the local state to be current. It leaves its queue once it is resolved."""
 
     __slots__ = ("_on_done", "done", "group")
 
@@ -130,12 +133,12 @@ class Barriers:
 
     @property
     def has_open(self) -> bool:
-        """Whether any read is waiting for a request to be sent."""
+        """Whether any read is waiting for a ReadIndex request to be sent to the leader."""
         return bool(self._open)
 
     @property
     def held(self) -> int:
-        """The number of reads that the ReadIndex queues hold."""
+        """The number of waiting reads in the ReadIndex queues."""
         asked = sum(len(question.barriers) for question in self._asked.values())
         return len(self._open) + asked + sum(len(group) for _, group in self._confirmed)
 
@@ -166,7 +169,7 @@ class Barriers:
         return number
 
     def record_response(self, question: int, index: int | None) -> None:
-        """Record the leader's response. None requeues the reads."""
+        """Record the leader's response to a ReadIndex request: the index to wait for, or None to requeue the reads."""
         asked = self._asked.pop(question, None)
         if asked is None:
             return

@@ -30,10 +30,13 @@ after a successful pre-vote, so the lost nodes cannot have advanced this far unn
 """
 
 DIGESTS_DENSE = 4096
-"""A report includes every digest of this many final entries. Survivors' logs usually end close together."""
+"""A surviving node's recovery report includes the digest of each of this many final log entries.
+
+The logs of the surviving nodes usually end close together.
+"""
 
 DIGESTS_STRIDE = 256
-"""For earlier entries, a report includes the digests at multiples of this index."""
+"""Before the last DIGESTS_DENSE log entries, a recovery report includes only the digests at multiples of this index."""
 
 
 class Point(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -45,11 +48,12 @@ class Point(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The report on a stopped node's disk.
+    """A report on the disk of a stopped node that survived a quorum loss.
 
     base: the position before the first log entry.
     applied: the last applied entry; everything up to it is committed.
-    members, promoting, configuration_index, lineage: the current configuration, committed or not.
+    members, promoting, configuration_index, lineage: the current membership configuration, committed or not: its
+        members, the learners to promote, its log index and the ids of earlier recoveries.
     runs: (first index, term) of each run of entries with the same term, starting at the base.
     digests: (index, digest) of entries after the base, in order; see DIGESTS_DENSE.
     restores: (index, SHA-256 of the snapshot file) of each unapplied RESTORE entry. Applying one requires its file.
@@ -94,7 +98,7 @@ class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 def survey(
     journal: Journal, machine: StateMachine, *, node_id: str, cluster_name: str, files: Sequence[str] = ()
 ) -> Survivor:
-    """Build a node's report from its journal and state, after `snapshot_install.reconcile`."""
+    """Build a surviving node's recovery report from its log and state. Call `snapshot_install.reconcile` first."""
     configurations = journal.configurations
     current = configurations.current
     entries = [journal.entry(index) for index in range(journal.base.index + 1, journal.last_index + 1)]
@@ -181,20 +185,23 @@ class Plan:
 
     @property
     def last_retained_index(self) -> int:
-        """The index of the last retained entry."""
+        """The index of the last log entry that the recovery keeps."""
         return self.given_up_from - 1 if self.given_up_from else self.best.last.index
 
     @property
     def undecided(self) -> tuple[int, int] | None:
-        """The first and last index of the retained entries that no survivor knows to be committed. Their clients may
-        have received OutcomeUnknown.
+        """The first and last index of the entries that the recovery keeps although no node knows them to be committed.
+
+        Their clients may have received OutcomeUnknown.
         """
         return (self.committed + 1, self.last_retained_index) if self.last_retained_index > self.committed else None
 
     @property
     def lacking(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
-        """The SHA-256 of each snapshot file that the best survivor needs but lacks, with the survivors that have it. As
-        the only member, it could not fetch the file and would wait forever.
+        """The snapshot files that the node chosen for the recovery lacks for a pending restore.
+
+        Each file's SHA-256 comes with the surviving nodes that have it. As the only member, the chosen node could not
+        fetch the file and would wait forever.
         """
         return tuple(
             (sha256, tuple(sorted(s.survivor.node_id for s in self.comparisons if sha256 in s.survivor.files)))
@@ -246,8 +253,9 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
 
 
 def _unavailable_restore(best: Survivor, survivors: Sequence[Survivor]) -> int:
-    """Return the index of the first restore in the best log whose snapshot file no survivor has, or 0. Even a majority
-    cannot apply that entry.
+    """Return the index of the first restore, in the most up-to-date log, whose snapshot file no node has; or 0.
+
+    Even a majority cannot apply that entry.
     """
     files = {sha256 for survivor in survivors for sha256 in survivor.files}
     return next((index for index, sha256 in best.restores if sha256 not in files), 0)
@@ -372,13 +380,13 @@ def _compare_with_best(survivor: Survivor, best: Survivor) -> SurvivorComparison
 def recover(
     journal: Journal, *, member: Member, term: int, recovery_id: bytes, given_up_from: int = 0
 ) -> Configuration:
-    """Make `member`, the owner of this journal, the only voter, and return the new configuration.
+    """Recover from quorum loss: make `member`, the owner of this log, the only voter. Return the new configuration.
 
     The change is one atomic, synced write, so a crash leaves either the old or the new configuration.
 
     term: higher than any term in which any node may have voted.
     recovery_id: ID_BYTES random bytes.
-    given_up_from: as in Plan.
+    given_up_from: the index of an abandoned restore, which is discarded with all later entries; 0 for none.
 
     Raises FailedPrecondition after RECOVERIES_MAX recoveries.
     """

@@ -44,7 +44,7 @@ class Restoration(msgspec.Struct, frozen=True, array_like=True):
     overrides: tuple[Put, ...] = ()
 
     def allowed(self, machine: StateMachine) -> bool:
-        """Return whether the preconditions hold in the state before the entry."""
+        """Return whether the restore's preconditions hold in the state before its log entry."""
         return all(machine.revision(needed.key) == needed.revision for needed in self.preconditions)
 
 
@@ -75,10 +75,10 @@ def before_restore(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
 
 
 def fill(store: Store, records: Iterable[tuple[bytes, bytes]]) -> Iterable[int]:
-    """Write a file's records to a staged store in batches, yield each batch's size in bytes, and sync at the end.
+    """Write a snapshot file's records to a staging store in batches, and sync at the end.
 
-    The content hash of the records that every restore includes is stored with them, so that they need not be read again
-    while the state is being replaced.
+    Yields each batch's size in bytes. The checksum of the records that every restore includes is stored with them, so
+    that they need not be read again while the state is being replaced.
     """
     batch: list[tuple[bytes, bytes]] = []
     size = 0
@@ -99,7 +99,10 @@ def fill(store: Store, records: Iterable[tuple[bytes, bytes]]) -> Iterable[int]:
 
 
 class Restores:
-    """A node's staged content and pending restores. `want` is called with the SHA-256 of missing content."""
+    """Tracks a node's pending restores and the snapshot file that it has unpacked for them.
+
+    `want` is called with the SHA-256 of a snapshot file that a restore needs and this node lacks.
+    """
 
     def __init__(self, want: Callable[[bytes], None]) -> None:
         self._want = want
@@ -123,11 +126,13 @@ class Restores:
         return None if prepared is None else prepared[1]
 
     def prepare(self, sha256: bytes, content: Reception) -> None:
-        """Register staged content, which must be complete, synced and closed."""
+        """Register an unpacked snapshot file as ready to restore. Its staging store must be complete, synced and
+        closed.
+        """
         self._prepared = sha256, content
 
     def content(self, restoration: Restoration) -> Reception | None:
-        """Return an entry's prepared content. If it is missing, call `want` once and return None."""
+        """Return the unpacked snapshot file for a restore entry. If it is missing, request it once and return None."""
         if self._prepared is not None and self._prepared[0] == restoration.sha256:
             return self._prepared[1]
         if self._wanted != restoration.sha256:
@@ -157,7 +162,9 @@ class Restores:
             on_done(Conflict("the keys changed while the restore was prepared; nothing was restored: try again"))
 
     def done(self, index: int) -> None:
-        """Resolve the waiter of the restore at `index`, whose content is now the state."""
+        """Report success to the caller that waits for the restore at log index `index`, which has
+        replaced the state.
+        """
         self._prepared = None
         on_done = self._waiting.pop(index, None)
         if on_done is not None:
@@ -172,7 +179,10 @@ class Restores:
 
 
 def exchange(content: Reception, *, machine: StateMachine, home: StateHome, entry: Entry) -> list[bytes]:
-    """Apply a RESTORE entry with its content. Return the keys of class CLUSTER in the old and the new state."""
+    """Apply a RESTORE entry: replace the state with the unpacked snapshot file.
+
+    Return the keys of the cluster's own records, such as the seal configuration, in the old and the new state.
+    """
     changed = set(machine.keys(KeyClass.CLUSTER.value))
     _complete(content, machine, entry, decode(entry))
     home.install(content)
@@ -183,7 +193,10 @@ def exchange(content: Reception, *, machine: StateMachine, home: StateHome, entr
 
 
 def _complete(content: Reception, machine: StateMachine, entry: Entry, restoration: Restoration) -> None:
-    """Turn staged content into the state after `entry`, without installing it. Safe to repeat after a crash."""
+    """Turn an unpacked snapshot file into the state after the restore `entry`, without installing it.
+
+    Safe to repeat after a crash.
+    """
     store = content.open()
     try:
         if not restoration.replace_keys:

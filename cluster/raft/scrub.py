@@ -33,7 +33,10 @@ _log = structlog.get_logger(__name__)
 
 @dataclass
 class _Pass:
-    """A pass over the state at `index`. `kept` is the stored content hash, and `found` the one computed so far."""
+    """One verification of all stored records, as of log index `index`.
+
+    `kept` is the stored checksum of the records, and `found` the checksum computed so far.
+    """
 
     index: int
     kept: bytes
@@ -43,7 +46,7 @@ class _Pass:
 
 
 class Scrub:
-    """Runs scrub passes: the first immediately, and each later one `scrub_interval_s` after the previous one ends."""
+    """Rereads all records and verifies their checksum: at startup, and `scrub_interval_s` after each pass ends."""
 
     def __init__(self, machine: StateMachine, timing: Timing, now_s: float) -> None:
         self._machine = machine
@@ -54,7 +57,7 @@ class Scrub:
         self._budget_bytes = 0.0
         self._budget_at_s = now_s
         self.scrubbed_index = 0
-        """The index of the state that the last complete pass read; 0 before the first."""
+        """The log index of the state that the last complete verification of all records read; 0 before the first."""
 
     @property
     def active(self) -> bool:
@@ -62,7 +65,9 @@ class Scrub:
         return self._pass is not None
 
     def expedite(self, now_s: float) -> None:
-        """Schedule a pass as soon as the current one ends, because the state is suspect."""
+        """Schedule another verification of all records as soon as the current one ends, because the
+        state is suspect.
+        """
         if now_s - self._suspected_s >= DOUBT_PAUSE_S:
             self._suspected_s = now_s
             self._due_s = float("-inf")

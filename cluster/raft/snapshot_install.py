@@ -38,9 +38,10 @@ def reconcile(journal: Journal, machine: StateMachine) -> int:
 
 
 def install(ready: IncomingSnapshot, *, journal: Journal, machine: StateMachine, home: StateHome) -> list[bytes]:
-    """Replace the state and restart the log. The caller must have exclusive use of both.
+    """Replace the state with a received snapshot, and restart the log at the snapshot's position.
 
-    Return the keys of class CLUSTER in the old and the new state, so that listeners reload those records.
+    The caller must have exclusive use of both stores. Return the keys of the cluster's own records, such as the seal
+    configuration, in the old and the new state, so that listeners reload them.
     """
     at = ready.restart.at
     changed = set(machine.keys(KeyClass.CLUSTER.value))

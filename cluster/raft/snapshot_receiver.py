@@ -27,8 +27,9 @@ from holdfast.proto.errors import Corruption, HoldfastError, NoSpace, StorageFai
 from holdfast.storage.home import Reception, StateHome, checked_files
 
 SLICE_BYTES = 1024 * 1024
-"""Bytes of records verified per job, counted as in `scrub.py`. The same worker syncs the log, and a vote must not wait
-until the whole state has been read.
+"""How many bytes of a received snapshot's records one worker job verifies, including a fixed overhead per record.
+
+The same worker syncs the log, and a vote must not wait until the whole snapshot has been read.
 """
 
 _END = object()

@@ -28,7 +28,7 @@ from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.storage.home import StateCopy, StateHome, digest_of_names
 
 _UNTHROTTLED_LAG = 0.5
-"""The fraction of the log lag limit above which a snapshot is sent without a rate limit."""
+"""A snapshot is sent without a rate limit once the log after it exceeds this fraction of the allowed member lag."""
 
 _log = structlog.get_logger(__name__)
 
@@ -67,11 +67,11 @@ class Snapshot:
 
 @dataclass
 class _Transfer:
-    """A transfer to one member.
+    """A snapshot transfer to one member.
 
     begun: the member has responded to the offer.
-    acknowledged, next: byte offsets.
-    goal: the offset that the member must acknowledge by `judged_s` to keep its turn.
+    acknowledged, next: the byte offsets that the member has confirmed, and that is sent next.
+    goal: the offset that the member must acknowledge by the time `judged_s`, or the next waiting member is served.
     """
 
     member: str
@@ -179,7 +179,7 @@ class SnapshotSender:
         return _Transfer(member)
 
     def _is_stuck(self, transfer: _Transfer, now_s: float) -> bool:
-        """Return whether the member missed its progress goal, or has the whole snapshot and is still processing it."""
+        """Return whether a member receives its snapshot too slowly, or has all of it and is still processing it."""
         if now_s < transfer.judged_s:
             return False
         stuck = transfer.acknowledged < transfer.goal
@@ -250,7 +250,10 @@ class SnapshotSender:
             self._read(snapshot, transfer, transfer.next)
 
     def _may_send(self, snapshot: Snapshot, now_s: float) -> bool:
-        """Apply the rate limit, a token bucket of two chunks, unless the log is about to outrun the snapshot."""
+        """Apply the snapshot rate limit, a token bucket of two chunks.
+
+        The limit is lifted when the log grows so fast that the entries after the snapshot could be compacted.
+        """
         if lag(self._journal, self._limits, snapshot.at.index) > _UNTHROTTLED_LAG:
             return True
         chunk = self._limits.snapshot_chunk_bytes

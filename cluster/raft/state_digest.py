@@ -26,14 +26,14 @@ _INDEX = struct.Struct(">Q")
 
 
 def record_hash(key: bytes, stored: bytes) -> int:
-    """Return a stored record's contribution to the content hash."""
+    """Return a stored record's contribution to the checksum of all records, which is a sum of such hashes."""
     state = hashlib.blake2b(_KEY.pack(len(key)) + key, digest_size=CONTENT_BYTES)
     state.update(stored)
     return int.from_bytes(state.digest(), "big")
 
 
 class ContentHash:
-    """The content hash of a set of records."""
+    """An order-independent checksum of a set of records: the sum of their hashes, updated incrementally."""
 
     __slots__ = ("_sum",)
 
@@ -58,7 +58,7 @@ class ContentHash:
 
 
 def roll(outcomes: bytes, index: int, results: Sequence[Outcome]) -> bytes:
-    """Return the outcomes hash after the entry at `index`."""
+    """Return the rolling hash of all batch outcomes (applied, conflicted, duplicate) after the entry at `index`."""
     state = hashlib.blake2b(outcomes, digest_size=DIGEST_BYTES)
     state.update(_INDEX.pack(index))
     for outcome in results:
@@ -72,10 +72,10 @@ def roll(outcomes: bytes, index: int, results: Sequence[Outcome]) -> bytes:
 
 
 def roll_restore(outcomes: bytes, index: int, sha256: bytes) -> bytes:
-    """Return the outcomes hash after a RESTORE entry at `index`."""
+    """Return the rolling hash of all batch outcomes after a RESTORE entry at `index`."""
     return hashlib.blake2b(outcomes + _INDEX.pack(index) + b"r" + sha256, digest_size=DIGEST_BYTES).digest()
 
 
 def combine_digests(outcomes: bytes, content: bytes) -> bytes:
-    """Combine both hashes into the state digest that replicas compare."""
+    """Combine the checksum of all records and the hash of all batch outcomes into the digest that replicas compare."""
     return hashlib.blake2b(outcomes + content, digest_size=DIGEST_BYTES).digest()

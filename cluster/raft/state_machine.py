@@ -58,7 +58,7 @@ class AppliedMeta(msgspec.Struct, frozen=True, array_like=True):
     """The state machine's header.
 
     at: the last applied entry.
-    outcomes, content: the outcomes hash and the content hash at that entry.
+    outcomes, content: the rolling hash of all batch outcomes, and the checksum of all records, at that entry.
     restored_at: the revision of the last restore, or 0. It is the minimum revision of every record.
     keys_replaced_at: the last entry that also replaced the seal and the keyring.
     ahead: the offset of revisions from log indexes. It grows when records are replicated from another cluster, so that
@@ -150,11 +150,11 @@ class StateMachine:
 
     @property
     def content(self) -> bytes:
-        """The stored content hash of all records."""
+        """The stored checksum of all records."""
         return self._meta.content
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over a point-in-time view of all stored records, which `content` is the hash of."""
+        """Iterate over a point-in-time view of all stored records, the ones that the checksum `content` covers."""
         for key, stored in self._store.scan(DATA, successor(DATA)):
             yield key[len(DATA) :], stored
 
@@ -300,11 +300,11 @@ def write_restored_header(
 
 
 class _Run:
-    """One apply: an overlay of the changes so far on top of the store.
+    """The application of consecutive log entries, as an overlay of the changes so far on top of the store.
 
     records: the records in their stored form; None for a deletion.
     digests: the state digest after each entry.
-    revised: the keys of class CLUSTER, if the revisions of all records may have changed.
+    revised: the keys of the cluster's own records (class CLUSTER), if the revisions of all records may have changed.
     """
 
     def __init__(self, machine: StateMachine, meta: AppliedMeta) -> None:

@@ -36,7 +36,10 @@ class LinksTransport(Transport):
         return node
 
     def dial(self, addresses: Mapping[str, str], guests: Collection[str]) -> None:
-        """Maintain sessions with exactly these nodes (node id -> host:port). `guests` is as in Links.set_peers."""
+        """Maintain sessions with exactly these nodes (node id -> host:port).
+
+        `guests` are those that the local log does not list as members; they may send only Raft messages.
+        """
         self._links.set_peers(addresses, guests)
 
     def send(self, node: Node, message: Message) -> bool:

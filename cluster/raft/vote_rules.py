@@ -34,14 +34,18 @@ def grants_vote(*, asked_term: int, own_term: int, voted_for: str | None, candid
 def may_vote(*, log_complete: bool, founded: bool, last_index: int, founding: bool) -> bool:
     """Return whether this node may vote at all.
 
-    Without `log_complete`, a log may lack earlier votes and acknowledgements, so it votes only to bootstrap a cluster,
-    for a candidate that is also `founding`. A joining node, whose log is empty, never does.
+    A node with a new or replaced disk (`log_complete` is false) may have forgotten earlier votes and acknowledgements.
+    It votes only to bootstrap a cluster, for a candidate that also knows of no committed entry (`founding`). A joining
+    node, whose log is empty, never votes.
     """
     return log_complete or (founding and not founded and last_index > 0)
 
 
 def may_campaign(*, log_complete: bool, founded: bool, last_index: int) -> bool:
-    """Return whether this node may campaign: its log is `log_complete`, or holds only the initial entry."""
+    """Return whether this node may start an election.
+
+    Its log must reflect all its earlier votes and acknowledgements (`log_complete`), or hold only the initial entry.
+    """
     return log_complete or (not founded and last_index == 1)
 
 

@@ -15,12 +15,15 @@ from holdfast.storage.batch import Change
 from holdfast.storage.keys import KeyClass
 
 BYTES_MAX = 64 * 1024 * 1024
-"""The size limit of the backlog. It is about the size of the log's in-memory cache, which holds the same entries."""
+"""The size limit, in bytes, of the recent log entries that a node buffers for secondaries to pull.
+
+It is about the size of the log's in-memory cache, which holds the same entries.
+"""
 
 COUNT_MAX = 262_144
 
 FIRST_KEY = KeyClass.LOCAL.value
-"""The first data key. Smaller keys are the cluster's own records."""
+"""The first storage key of the replicated data. Smaller keys hold per-cluster records, such as the seal's."""
 
 
 class InconsistentState(Exception):
@@ -36,7 +39,11 @@ class BacklogPart(msgspec.Struct, frozen=True):
 
 
 class Backlog:
-    """A bounded queue of applied entries. start: the position before the first. ahead: as in BacklogPart."""
+    """A bounded queue of recently applied log entries, from which secondaries pull changes.
+
+    start: the log position before the first entry.
+    ahead: the revision minus the log index at that position.
+    """
 
     def __init__(
         self, start: Position, *, ahead: int = 0, bytes_max: int = BYTES_MAX, count_max: int = COUNT_MAX
@@ -67,16 +74,19 @@ class Backlog:
             self._before = evicted.index, evicted.digest
 
     def knows(self, index: int, digest: bytes) -> bool:
-        """Return whether this position is in this log and all later entries are in the backlog."""
+        """Return whether a secondary can resume from this log position: it matches this log, and no later entry was
+        evicted.
+        """
         offset = index - self._before[0]
         if offset == 0:
             return digest == self._before[1]
         return 0 < offset <= len(self._entries) and self._entries[offset - 1][0].digest == digest
 
     def after(self, index: int, extent: Extent, *, bytes_max: int) -> BacklogPart | None:
-        """Return the changes after `index`, which `knows` must accept, or None if there are no later entries.
+        """Return the changes after log index `index` for a secondary, or None if there are no later entries.
 
-        The result covers whole entries, at least one, up to about `bytes_max`. Raises InconsistentState.
+        `knows` must have accepted the index. The result covers whole entries, at least one, up to about `bytes_max`.
+        Raises InconsistentState.
         """
         changes: list[Change] = []
         size = ahead = 0
@@ -94,7 +104,10 @@ class Backlog:
 
 
 def changes_of(entry: Entry, outcomes: Sequence[Outcome], extent: Extent) -> Iterator[Change]:
-    """Yield the changes of an entry's applied batches that are within the extent. Raises InconsistentState."""
+    """Yield the changes of a log entry's applied batches, limited to the keys that the secondary receives.
+
+    Raises InconsistentState.
+    """
     if entry.kind is not Kind.BATCHES:
         return
     for batch, outcome in zip(split_batches(entry.payload), outcomes, strict=True):

@@ -18,7 +18,10 @@ REMEMBERED_MAX = 1000
 
 
 class Canaries:
-    """Writes and tracks canaries on the leader of a primary. A LeaderLoop calls `step`."""
+    """Writes canaries (periodic writes that measure replication latency) on a primary's leader, and tracks them.
+
+    A LeaderLoop calls `step`.
+    """
 
     def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker, runtime: Runtime) -> None:
         self._raft = raft
@@ -34,7 +37,7 @@ class Canaries:
         self._back: dict[str, tuple[int, float | None]] = {}
 
     async def step(self) -> float:
-        """Write a canary if one is due. Return the time until the next step."""
+        """Write a canary (a replication latency probe) if one is due. Return the time until the next step."""
         replication_state, status, now_s = self._state_tracker.current, self._raft.status(), self._runtime.monotonic()
         leads = status.leader_id == status.node_id and status.ready
         if replication_state is None or not leads or not (replication_state.feeds and replication_state.secondaries):
@@ -55,7 +58,7 @@ class Canaries:
         await self._raft.propose(Batch(puts=(Put(CANARY_KEY, canary),)), timeout_s=COMMIT_S)
 
     def reported(self, secondary: str, canary: Canary | None) -> None:
-        """Record the latest canary that a secondary has."""
+        """Record the latest canary (a replication latency probe) that a secondary reports as committed."""
         acknowledged, took_s = self._back.setdefault(secondary, (self._number, None))
         if (
             canary is not None
@@ -67,7 +70,7 @@ class Canaries:
             self._back[secondary] = canary.number, took_s
 
     def age_s(self, secondary: str) -> float | None:
-        """Return the age of the latest canary that the secondary has acknowledged, or None."""
+        """Return the age of the latest canary (a replication latency probe) that a secondary acknowledged, or None."""
         acknowledged, took_s = self._back.get(secondary, (0, None))
         return (
             None
@@ -76,8 +79,9 @@ class Canaries:
         )
 
     def round_trip_s(self, secondary: str) -> float | None:
-        """Return the latest round-trip time, or the age of the oldest unacknowledged canary if that is greater. Return
-        None if neither is known.
+        """Return the latest round-trip time of a canary (a replication latency probe) to a secondary.
+
+        Return the age of the oldest unacknowledged canary if that is greater, and None if neither is known.
         """
         acknowledged, took_s = self._back.get(secondary, (self._number, None))
         pending_since_s = next((sent_s for number, sent_s in self._sent.items() if number > acknowledged), None)

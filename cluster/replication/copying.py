@@ -30,7 +30,7 @@ WRITTEN_BYTES = 1024 * 1024
 """The approximate size of one commit during a full copy from the primary, in bytes."""
 
 DELETED_RECORDS = 250
-"""How many excluded records are deleted at a time. Their keys fit in WRITTEN_BYTES."""
+"""How many records that the paths filter excludes a secondary deletes at a time. Their keys fit in WRITTEN_BYTES."""
 
 _REVISION_BYTES = 8
 
@@ -68,9 +68,10 @@ class FullCopy:
         self._unsettled: tuple[KeyRange, ...] | None = None
 
     async def run(self) -> Bookmark:
-        """Copy the ranges that differ, and return the bookmark from which the feed continues.
+        """Copy the key ranges that differ from the primary's.
 
-        Raises PrimaryError and the errors of `commit`. The next copy then skips what was already copied.
+        Return the position in the primary's log from which streaming continues. Raises PrimaryError and the errors of
+        `commit`; the next full copy then skips what was already copied.
         """
         after = self._first
         while True:
@@ -93,8 +94,11 @@ class FullCopy:
         return await self._finish()
 
     async def apply_filter_change(self, before: Bookmark, pulled: wire.Pulled) -> None:
-        """Delete what the filter now excludes, and copy what it now includes. All other records stay as they are at the
-        bookmark, from which the feed goes on, so they can be served meanwhile. Raises as `run`."""
+        """Delete what a changed paths filter now excludes, and copy what it now includes from the primary.
+
+        All other records stay unchanged and can be served meanwhile. Streaming then resumes from the same position in
+        the primary's log. Raises the errors of `run`.
+        """
         change, state = pulled.filter_change, self._raft.state
         assert change is not None
         removed = [keys for keys in change.excluded if next(state.stored_between(*keys), None) is not None]
@@ -141,7 +145,9 @@ class FullCopy:
         return compared
 
     async def _take_keyring(self, compared: wire.Compared) -> None:
-        """Take the primary's keyring, and the keyrings that it retains: some of its records may need those."""
+        """Copy the primary's keyring, and the replaced keyrings that it still stores because some records may need
+        them.
+        """
         revision, keyring = compared.keyring
         while compared.retained:
             # Each is replaced by the next within one batch, and is therefore retained here.
@@ -176,7 +182,7 @@ class FullCopy:
         return await self._ask(wire.READ, wire.Read(self._name, self._epoch, after, until, self._from), wire.Records)
 
     async def _replace(self, after: bytes, last: bytes, there: Iterable[Stored]) -> None:
-        """Commit the puts and deletes that make the records between two keys equal to `there`."""
+        """Commit the puts and deletes that make the local records between two keys equal to the primary's (`there`)."""
         wanted = dict(there)
         changes: list[Change] = []
         size = 0

@@ -29,7 +29,10 @@ from holdfast.storage.decoding import decode_record
 from holdfast.storage.keys import cluster_key, frame, successor
 
 RECORDS_MAX = 200_000
-"""The size limit of each of the two journals, reached only while a secondary stays unreachable."""
+"""The most records in each deletion journal: that of local deletions, and that of deletions from the primary.
+
+The limit is reached only while a secondary stays unreachable.
+"""
 
 PRUNE_EVERY_S = 10.0
 COUNT_EVERY_STEPS = 60
@@ -39,7 +42,7 @@ _OWN, _RECEIVED = cluster_key("deleted/own"), cluster_key("deleted/received")
 _PAGE = 1000
 _REWRITTEN_BYTES = 256 * 1024
 _KEYS_PER_RECORD = 128
-"""Keys have at most 4,000 bytes, so a journal record always fits in a batch."""
+"""The most deleted keys in one journal record. Keys have at most 4,000 bytes, so a record always fits in a batch."""
 
 _REVISION_BYTES = 8
 _PUT_OVERHEAD_BYTES = 16
@@ -64,8 +67,11 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
 
 
 async def drop_overwritten(state: StateMachine, commit: Callable[[Batch], Awaitable[object]]) -> None:
-    """Remove the deletions of records that were written again. Call this before a copy: if the copy removes such a
-    record, for example because of a filter, the outdated deletion would be taken for the cause."""
+    """Remove from the deletion journal the records that were written again since their deletion.
+
+    Call this before a full copy from a primary: if the copy removes such a record, for example because of a paths
+    filter, the outdated deletion would be taken for the cause.
+    """
     for prefix in (_OWN, _RECEIVED):
         cursor = prefix
         while page := list(islice(state.stored_after(cursor, successor(prefix)), _PAGE)):
@@ -87,7 +93,10 @@ async def drop_overwritten(state: StateMachine, commit: Callable[[Batch], Awaita
 
 
 class DeletionJournal:
-    """Writes and prunes the journal on the leader."""
+    """Logs deleted keys on the leader, and prunes them once all secondaries have applied the deletions.
+
+    After a failover, the journal shows which deletions the promoted cluster lacks.
+    """
 
     def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker) -> None:
         self._raft = raft

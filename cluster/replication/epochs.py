@@ -15,7 +15,7 @@ ALL_SHARED = (KeyClass.SHARED.value,)
 """The key prefixes that a promoted cluster is assumed to lack if its paths filter is unknown: all shared data."""
 
 EPOCHS_KEPT = 256
-"""How many epochs a cluster remembers, and so how many promotions an offline cluster may miss."""
+"""How many promotions (epochs) a cluster remembers, and so how many an offline cluster may miss."""
 
 
 class EpochRelation(enum.Enum):
@@ -24,7 +24,7 @@ class EpochRelation(enum.Enum):
     SAME = "same"
     """Both clusters are in the same epoch, that is, they know the same latest promotion."""
     NEWER = "newer"
-    """The other history continues this one: this cluster was superseded."""
+    """The other cluster's history of promotions continues this cluster's, so the other has replaced it as primary."""
     OLDER = "older"
     """This cluster's history of promotions continues the other cluster's, which is outdated."""
     APART = "apart"
@@ -32,7 +32,7 @@ class EpochRelation(enum.Enum):
 
 
 def compare(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> EpochRelation:
-    """Return how `theirs` relates to `ours`. Neither may be empty."""
+    """Return how another cluster's history of promotions (`theirs`) relates to `ours`. Neither may be empty."""
     if ours[-1].id == theirs[-1].id:
         return EpochRelation.SAME
     if ours[-1].id in {epoch.id for epoch in theirs}:
@@ -49,17 +49,22 @@ def successor(epochs: Sequence[Epoch], *, after: int, random_bytes: Callable[[in
 
 
 def began_after(current: str, theirs: Sequence[Epoch]) -> int:
-    """Return the last revision of the epoch `current` that its successor in `theirs` had."""
+    """Return the last revision of the primary's tenure `current` that the next primary had when it was promoted.
+
+    `theirs` is the history of promotions that names that next primary.
+    """
     ids = [epoch.id for epoch in theirs]
     return theirs[ids.index(current) + 1].after
 
 
 class Fork(msgspec.Struct, frozen=True):
-    """Where another history leaves this cluster's. The other side lacks every change after revision `after`, and every
-    record under the key prefixes `gaps`.
+    """The point at which another cluster's history diverged from this cluster's, through a promotion.
 
-    successor: the id of the other side's current epoch.
-    at_ms, synced_ms: as in Promotion, of the first promotion; 0 if unknown."""
+    after, gaps: the other cluster lacks every change after revision `after`, and every record under the key prefixes
+        `gaps`.
+    successor: the id of the other cluster's current epoch (the tenure of its primary).
+    at_ms, synced_ms: the time of the first promotion, and when the promoted cluster was last up to date; 0 if unknown.
+    """
 
     successor: str
     after: int
@@ -69,7 +74,10 @@ class Fork(msgspec.Struct, frozen=True):
 
 
 def find_fork(ours: Sequence[Epoch], theirs: Sequence[Epoch], mode: Mode) -> Fork | None:
-    """The fork between two histories; None if they are the same or unrelated. mode: how this cluster will follow."""
+    """Return the point at which two histories of promotions diverged; None if they are the same or unrelated.
+
+    mode: the kind of secondary that this cluster will become.
+    """
     our_ids, their_ids = [epoch.id for epoch in ours], [epoch.id for epoch in theirs]
     common = next((epoch_id for epoch_id in reversed(our_ids) if epoch_id in their_ids), None)
     if common is None or our_ids[-1] == their_ids[-1]:
@@ -89,8 +97,12 @@ def find_fork(ours: Sequence[Epoch], theirs: Sequence[Epoch], mode: Mode) -> For
 
 
 def for_announcement(epochs: Sequence[Epoch]) -> tuple[Epoch, ...]:
-    """The epochs as a promoted cluster announces them. A cluster that runs 0.2.0 ignores gaps and retains only what was
-    written after `Epoch.after`, so that is 0 up to the last promotion with gaps: it then retains everything."""
+    """Return the history of promotions in the form that a promoted cluster sends to its former primary.
+
+    The former primary saves the data that the promoted cluster lacks. Release 0.2.0 saves only what was written after
+    `Epoch.after`, and ignores data that a paths filter excluded. `after` is therefore 0 up to the last promotion of a
+    filtered secondary, so that 0.2.0 saves everything.
+    """
     with_gaps = [index for index, epoch in enumerate(epochs) if epoch.promotion is not None and epoch.promotion.gaps]
     last = max(with_gaps, default=-1)
     return tuple(replace(epoch, after=0) if index <= last else epoch for index, epoch in enumerate(epochs))

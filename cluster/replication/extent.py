@@ -20,13 +20,13 @@ from holdfast.storage.keyring import split_link
 from holdfast.storage.keys import KeyClass, successor
 
 FIRST_KEYS = {Mode.DR: KeyClass.LOCAL.value, Mode.PERFORMANCE: KeyClass.SHARED.value}
-"""The first replicated key of each mode. Of the smaller keys, only the keyring is replicated."""
+"""The first replicated storage key for DR and for performance replication. Below it, only the keyring is replicated."""
 
 _EVERYTHING = Filter()
 
 
 class Extent:
-    """The set of keys that a mode and a filter select."""
+    """The set of storage keys that a secondary receives, given its replication mode and paths filter."""
 
     def __init__(self, mode: Mode = Mode.DR, chosen: Filter = _EVERYTHING) -> None:
         self.first = FIRST_KEYS[mode]
@@ -49,7 +49,7 @@ class Extent:
         return tuple((start, end) for (start, passes), (end, _) in pairwise(self._parts) if not passes)
 
     def records(self, state: StateMachine, after: bytes, until: bytes | None = None) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the extent's records between two keys, with the bounds of `StateMachine.stored_after`."""
+        """Yield the records that the secondary receives with keys in (`after`, `until`]; None is unbounded."""
         first, last = max(after, self.first) + b"\x00", None if until is None else until + b"\x00"
         for (start, passes), end in zip(self._parts, [*self._starts[1:], None], strict=True):
             start = max(start, first)
@@ -72,7 +72,7 @@ class Extent:
 
 @lru_cache(maxsize=64)
 def extent_of(mode: Mode, chosen: Filter) -> Extent:
-    """Return a cached Extent, because every request of a secondary needs one."""
+    """Return the set of keys that a secondary receives. It is cached, because every request of a secondary needs it."""
     return Extent(mode, chosen)
 
 

@@ -6,14 +6,15 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition
 
 REPORT_AGE_MAX_S = 5.0
-"""A secondary reports once a second."""
+"""The maximum age, in seconds, of a secondary's status report that counts as recent. One is sent every second."""
 
 
 def check_dr_secondaries_current(replication: Replication, now_s: float) -> None:
-    """Raise FailedPrecondition unless a recent report confirms every recorded heir.
+    """Raise FailedPrecondition unless recent reports confirm the recorded DR secondaries of every secondary.
 
-    The primary learns that a secondary revoked an heir only from its reports. Without this check, a root key rotation
-    would encrypt the new key to that heir."""
+    The primary learns that a secondary revoked its own DR secondary only from its status reports. Without this check, a
+    root key rotation would encrypt the new key to the revoked cluster.
+    """
     state = replication.state_tracker.current
     for secondary in () if state is None else state.secondaries:
         heard = replication.source.heard.get(secondary.id)

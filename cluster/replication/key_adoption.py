@@ -80,7 +80,10 @@ async def key_adoption_batch(
 async def _extend_link(
     raft: RaftNode, seal: SealManager, keys: tuple[bytes, ...], key_id: bytes, random_bytes: Callable[[int], bytes]
 ) -> None:
-    """Add the primary's wrapping keys to the link, if this cluster has missed a root key rotation. Raises Conflict."""
+    """Add the primary's keys to the keyring's link, if this cluster has missed a root key rotation. Raises Conflict.
+
+    The link is the part of the keyring record that lets this cluster's root key unwrap the shared keyring.
+    """
     await seal.refresh()
     record = raft.state.get(KEYRING_KEY)
     assert record is not None, "the node is unsealed"

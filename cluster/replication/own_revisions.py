@@ -26,8 +26,11 @@ _WRITTEN_BY_THE_COPY = (BOOKMARK_KEY, KEYRING_KEY)
 
 
 async def rewriting_batches(state: StateMachine, mode: Mode) -> AsyncIterator[Batch]:
-    """Yield batches that rewrite the unreplicated records that have no revision. The caller must commit each batch
-    before it asks for the next. A batch conflicts if one of its records has changed meanwhile."""
+    """Yield batches that rewrite a secondary's unreplicated records that a restore left without a revision.
+
+    The caller must commit each batch before it asks for the next. A batch conflicts if one of its records has changed
+    meanwhile.
+    """
     if not state.restored_at:
         return
     after: bytes | None = b""

@@ -1,4 +1,7 @@
-"""Commits re-applied unsent changes at the primary. A DR secondary needs a call of its own for that."""
+"""Commits, at the primary, the changes that a failover left unreplicated and that an operator re-applies.
+
+A DR secondary cannot forward ordinary writes, so it uses a dedicated call.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ COMMIT_S = 10.0
 
 
 class Reapplier:
-    """Both ends of the call. propose: commits a batch the way a request to this cluster does."""
+    """Sends and serves the call that commits, at the primary, changes that a failover left unreplicated.
+
+    propose: commits a batch the way a request to this cluster does.
+    """
 
     def __init__(
         self,
@@ -52,8 +58,11 @@ class Reapplier:
         return bool(proposed.applied)
 
     async def serve(self, caller: str, payload: bytes) -> bytes:
-        """Commit a DR secondary's batch. That secondary holds every key and can supersede this cluster, so the call
-        gives it no new authority."""
+        """Commit a DR secondary's batch of changes that a failover left unreplicated.
+
+        That secondary holds every key and can be promoted to replace this cluster, so the call gives it no new
+        authority.
+        """
         request = wire.decode(payload, wire.Propose)
         extent, batch = self._source.check(request, caller), request.batch
         if extent.first != FIRST_KEY or batch.replicated is not None or not all(map(extent.has, batch.written)):

@@ -54,7 +54,10 @@ WAIT_MS = 1000
 COMMIT_S = 10.0
 
 ROLL_BACK_AFTER_S = 10.0
-"""How long a performance secondary waits for its primary during a copy before it rolls back and serves again."""
+"""How long a performance secondary waits for an unreachable primary during a full copy, in seconds.
+
+It then undoes the partial copy and serves its earlier data again.
+"""
 
 BOOKMARK_INTERVAL_S = 30.0
 """How often a secondary stores its position in the primary's log while that log advances without changes."""
@@ -74,7 +77,9 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class StateChanged(Exception):
-    """The replication state or the bookmark changed concurrently, so the step must restart."""
+    """The replication state, or the stored position in the primary's log, changed concurrently. The
+    step must restart.
+    """
 
 
 @dataclass
@@ -125,12 +130,13 @@ class Receiver:
         self._stalled_since_s: float | None = None  # the first failure since the last commit
         self.progress = Progress()
         self.canary: Canary | None = None
-        """The primary's latest canary that this cluster has committed."""
+        """The primary's latest canary (a periodic write that measures replication latency) that this cluster committed.
+        """
 
     # LeaderLoop interface
 
     async def step(self) -> float:
-        """Copy from or follow the primary. Return the time until the next step."""
+        """Run a full copy from the primary, or stream its changes. Return the time until the next step."""
         replication_state = self._state_tracker.following
         if (
             replication_state is None
@@ -265,7 +271,7 @@ class Receiver:
         await copying.apply_filter_change(before, pulled)
 
     async def _roll_back_if_stalled(self) -> None:
-        """Abandon a copy that makes no progress, because this cluster cannot serve until the copy ends."""
+        """Undo a full copy from the primary that makes no progress, because this cluster cannot serve until it ends."""
         now_s = self._runtime.monotonic()
         if self._stalled_since_s is None:
             self._stalled_since_s = now_s
@@ -354,7 +360,7 @@ class Receiver:
             await asyncio.gather(prefetch, return_exceptions=True)  # its error no longer matters
 
     def _look_for_canary(self, changes: Iterable[Change]) -> None:
-        """If the changes contain a canary, report it to the primary immediately."""
+        """If the changes contain a canary (the primary's latency probe), report it to the primary immediately."""
         canaries = [put.value for change in changes for put in change.puts if put.key == CANARY_KEY]
         if canaries:
             self.canary = msgspec.msgpack.decode(canaries[-1], type=Canary)
@@ -402,7 +408,10 @@ class Receiver:
     # Shared by the copy and the feed
 
     async def commit(self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark) -> None:
-        """Commit the primary's changes with a new bookmark. Raises StateChanged and the errors of `propose`."""
+        """Commit changes from the primary together with the new position in its log (`bookmark`).
+
+        Raises StateChanged and the errors of `propose`.
+        """
         level = FeatureLevel(position.feature_level)
         self.progress.primary_level = level
         if level > self._raft.state.feature_level:  # before any record that needs it
@@ -436,10 +445,13 @@ class Receiver:
         return Batch(puts=(put,), preconditions=(unchanged,))
 
     def _may_lower_level(self, bookmark: Bookmark, link: bytes) -> bool:
-        """Return whether the commit that stores `bookmark` may take a lower feature level from the primary.
+        """Return whether this secondary may adopt its primary's lower feature level (stored format version).
 
-        It may only if a copy replaces the data and cannot be rolled back any more. In the feed, a lower level comes
-        from a node of the primary that is behind. A link with a header is a level-2 record that no copy replaces."""
+        That is allowed only in the commit of `bookmark` with which a full copy replaces the data and can no longer be
+        undone. During streaming, a lower level only means that a node of the primary is behind. It is never allowed
+        while this cluster's part of the keyring record (its link) has a level-2 format, because no copy replaces that
+        part.
+        """
         if link_header(link) is not None:
             return False
         if bookmark.copying and not bookmark.usable:
@@ -459,7 +471,10 @@ class Receiver:
             raise PrimaryError(node, FailedPrecondition(_KEYRING_UNREADABLE))
 
     async def _propose(self, batch: Batch) -> int:
-        """Commit a batch and return its revision. Raise StateChanged if the state or the bookmark changed."""
+        """Commit a batch and return its revision.
+
+        Raise StateChanged if the replication state or the stored position in the primary's log changed meanwhile.
+        """
         if batch.replicated is not None:
             batch = await self._retain_keyrings(batch, batch.replicated.changes)
         replication_state = self._state_tracker.following
@@ -473,8 +488,11 @@ class Receiver:
         return outcome.revision
 
     async def _retain_keyrings(self, batch: Batch, changes: Iterable[Change]) -> Batch:
-        """Retain the keyrings that a batch replaces, and return the batch with that as a precondition. They are
-        committed separately because the batch may already be as large as allowed."""
+        """Save the keyrings that a batch from the primary replaces, because local records may still need their keys.
+
+        Return the batch with the saved keyrings as a precondition. They are committed separately because the batch may
+        already be as large as allowed.
+        """
         revision = 0
         for puts in retention_puts(self._raft.state, changes):
             revision = await self._propose(Batch(puts=puts))
@@ -484,13 +502,16 @@ class Receiver:
         return replace(batch, puts=(*batch.puts, MARKER), preconditions=(*batch.preconditions, retained))
 
     async def _forget_replaced(self) -> None:
-        """Delete the undo data, which a consistent state no longer needs."""
+        """Delete the records that were saved to undo a full copy from the primary, now that the copy is complete."""
         while names := undo.names(self._raft.state):
             await self._propose(Batch(deletes=tuple(names)))
 
 
 def _with_keyring_link(change: Change, link: bytes) -> Change:
-    """Return the change with this cluster's link prepended to the keyring."""
+    """Return the change with this cluster's link prepended to the primary's keyring record.
+
+    The link holds the key that unwraps the shared keyring, encrypted under this cluster's own root key.
+    """
     if all(put.key != KEYRING_KEY for put in change.puts):
         return change
     puts = tuple(Put(put.key, link + put.value) if put.key == KEYRING_KEY else put for put in change.puts)

@@ -18,8 +18,11 @@ class RemovedMounts:
         self._replication = replication
 
     def begin_scan(self) -> Callable[[Collection[str]], None]:
-        """On a secondary: note how far the copy is. Return a function that reports, after a scan of all removed mounts,
-        the UUIDs of those that still have leases."""
+        """On a secondary, start a scan for leases of removed mounts by noting the current replication position.
+
+        Return a function to call after the scan with the UUIDs of the mounts that still have leases, which are then
+        reported to the primary.
+        """
         bookmark = self._replication.receiver.current
 
         def report(leased: Collection[str]) -> None:

@@ -29,8 +29,8 @@ class Secondaries(ReplicationStateWriter):
     """The state changes that a primary makes for its secondaries."""
 
     async def enable_primary(self, mode: Mode = Mode.DR) -> ReplicationState:
-        """Start the first epoch; do nothing on a primary. A performance secondary becomes a primary to its own DR
-        secondaries.
+        """Make this cluster a primary, unless it is one. A performance secondary becomes a primary for
+        DR secondaries.
         """
         replication_state = self._state_tracker.current
         follows = (
@@ -52,7 +52,9 @@ class Secondaries(ReplicationStateWriter):
         public_key: bytes = b"",
         mode: Mode = Mode.DR,
     ) -> bytes:
-        """Store a single-use invitation and return its secret. An existing filter for this ID stays in effect."""
+        """Store a single-use secondary activation token and return its secret. A paths filter for this ID stays in
+        effect.
+        """
         replication_state = self._primary(mode)
         now_ms = self._runtime.now_ms()
         valid = tuple(
@@ -84,7 +86,7 @@ class Secondaries(ReplicationStateWriter):
         return secret
 
     async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
-        """Consume an invitation and register the secondary. Raises PermissionDenied."""
+        """Consume a secondary activation token and register the secondary. Raises PermissionDenied."""
         replication_state = self._primary()
         invitation = next(
             (i for i in replication_state.invitations if hmac.compare_digest(i.secret_hash, _hash(secret))), None
@@ -141,7 +143,7 @@ class Secondaries(ReplicationStateWriter):
         return next((holder.filter for holder in known if holder.id == name and holder.mode is Mode.PERFORMANCE), None)
 
     async def stop_writes_after(self, seconds: int) -> ReplicationState:
-        """Set the fencing limit; 0 disables fencing."""
+        """Set how long this primary accepts writes without contact with its secondaries; 0 disables the limit."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
     async def apply_secondary_report(self, name: str, site: Site, heirs: tuple[Site, ...]) -> None:

@@ -30,12 +30,13 @@ _SHARED = FIRST_KEYS[Mode.PERFORMANCE]
 PAUSE_S = 0.1
 
 LAG_MAX_S = 5.0
-"""When the copy lags by more than this, the primary counts as unreachable."""
+"""When this secondary lags behind its primary by more seconds than this, the primary counts as unreachable."""
 
 
 def split(batch: Batch) -> tuple[Batch, Batch]:
-    """Split a batch into its shared part and its local part. The request record goes with the shared part if that
-    writes anything.
+    """Split a performance secondary's batch into the part that the primary commits and the part that stays local.
+
+    The request id, which deduplicates retries, goes with the primary's part if that writes anything.
     """
     keep = msgspec.structs.replace
     shared = keep(
@@ -57,8 +58,12 @@ def split(batch: Batch) -> tuple[Batch, Batch]:
 
 
 class _LocalPart(msgspec.Struct, frozen=True):
-    """What the primary records for a two-part write, in place of its response. secondary: the id of the cluster that
-    `batch` belongs to. The batch has the request's own record."""
+    """The local half of a write that changes both the primary's data and a performance secondary's own.
+
+    The primary stores it in place of the request's response, so that a retry can complete the write.
+
+    secondary: the id of the cluster that must commit `batch`. That batch records the real response.
+    """
 
     secondary: str
     batch: Batch

@@ -35,9 +35,9 @@ class ReplicationStateTracker:
         self.filters: Mapping[str, Filter] = {}
         """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
         self.whole = True
-        """Whether the data is consistent. False only on a secondary during a copy."""
+        """Whether the data is consistent. False only on a secondary during a full copy from its primary."""
         self.unsettled: tuple[KeyRange, ...] | None = ()
-        """The key ranges that cannot be served because of a copy; None for all."""
+        """The key ranges that cannot be served while they are being copied from the primary; None for all."""
 
     def start(self) -> None:
         """Load the record and subscribe to changes. Call after consensus has started. Raises Corruption."""
@@ -46,7 +46,7 @@ class ReplicationStateTracker:
 
     @property
     def following(self) -> ReplicationState | None:
-        """The state in which this cluster is a secondary, or None if it is not one."""
+        """The part of the replication state that describes this cluster as a secondary, or None if it is not one."""
         return None if self.current is None else self.current.following
 
     @property

@@ -69,10 +69,12 @@ class Transitions(Secondaries):
         self._reporter = reporter
         self._promotion = asyncio.Lock()
         self.find_gaps: Callable[[], Awaitable[tuple[bytes, ...]]] | None = None
-        """Returns the key prefixes that a filter may have excluded here. Needs the keys; raises Sealed."""
+        """Returns the key prefixes that a paths filter may have withheld from this cluster. Raises Sealed."""
 
     async def disable(self, mode: Mode = Mode.DR) -> None:
-        """Disable one replication mode, in either role. The data is kept; an unfinished copy is rolled back."""
+        """Disable DR or performance replication, in either role. The data is kept; an unfinished full
+        copy is undone.
+        """
         following = self._state_tracker.following
         if following is not None and following.mode is mode and not self._state_tracker.whole:
             self._held(following, force=True)
@@ -119,9 +121,9 @@ class Transitions(Secondaries):
         mode: Mode = Mode.DR,
         upstream: ReplicationState | None = None,
     ) -> ReplicationState:
-        """Become a secondary of `site`, whose data replaces this cluster's.
+        """Become a secondary of the cluster `site`, whose data replaces this cluster's.
 
-        A secondary first retains the data that the new primary's history lacks. A performance secondary keeps its DR
+        An existing secondary first saves the data that the new primary lacks. A performance secondary keeps its DR
         secondaries.
 
         taken_over: the batch that adopts the primary's keys.
@@ -181,13 +183,13 @@ class Transitions(Secondaries):
         return await self._store(replication_state, Batch(puts=final_puts, deletes=taken_over.deletes))
 
     async def forget_primary(self, mode: Mode) -> ReplicationState:
-        """Detach this secondary from its primary. An unfinished copy is rolled back."""
+        """Detach this secondary from its primary. An unfinished full copy from the primary is undone."""
         async with self._promotion:
             self._secondary(mode)
             return await self._detach()
 
     async def _detach(self) -> ReplicationState:
-        """Stop receiving from the primary, and roll back an unfinished copy."""
+        """Stop receiving from the primary, and undo an unfinished full copy of its data."""
         replication_state, part = self._state_tracker.current, self._state_tracker.following
         assert replication_state is not None
         assert part is not None
@@ -197,8 +199,9 @@ class Transitions(Secondaries):
         return replication_state
 
     async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> ReplicationState:
-        """Promote this secondary. An unfinished copy is rolled back. force: promote even if the data is from an earlier
-        primary.
+        """Promote this secondary. An unfinished full copy from the primary is undone.
+
+        force: promote even if the data is from an earlier primary.
         """
         async with self._promotion:
             _, part = self._secondary(mode)
@@ -228,7 +231,10 @@ class Transitions(Secondaries):
         return self._runtime.now_ms() - int(self._receiver.lag_s * 1000)
 
     def _held(self, part: ReplicationState, *, force: bool) -> ConsistentPoint:
-        """Return the state that a promotion would use. Raise FailedPrecondition if there is none."""
+        """Return the last consistent state of this secondary's data, which a promotion would use.
+
+        Raise FailedPrecondition if there is none.
+        """
         restored_at = self._raft.state.restored_at
         bookmark = self._receiver.bookmark or Bookmark(epoch="", usable=True, restored_at=restored_at)
         if not bookmark.usable:
@@ -281,15 +287,18 @@ class Transitions(Secondaries):
         return stored
 
     def _with_fence(self, primary: ReplicationState, stop_writes_after_s: int) -> ReplicationState:
-        """Return a new primary's state with the inherited fencing limit. This needs feature level 2, because a 0.2.0
-        leader would reject writes until a secondary follows.
+        """Return a new primary's replication state with the old primary's `stop-writes-after` limit.
+
+        This needs feature level 2, because a 0.2.0 leader would reject writes until a secondary follows.
         """
         if not stop_writes_after_s or self._raft.state.feature_level < FeatureLevel.V0_3:
             return primary
         return replace(primary, stop_writes_after_s=stop_writes_after_s, awaiting_secondary=True)
 
     async def secondary_caught_up(self) -> None:
-        """Require a current secondary for writes from now on."""
+        """Record that a secondary has caught up since the promotion, so that writes again require an up-to-date
+        secondary.
+        """
         await self._store(replace(self._primary(), awaiting_secondary=False))
 
     def promotion_wait_s(self, mode: Mode) -> float:
@@ -316,7 +325,7 @@ class Transitions(Secondaries):
         await undo.roll_back(self._raft.state, self._receiver.bookmark, self._commit)
 
     def check_whole(self) -> None:
-        """Raise Unavailable on a secondary during a copy, when related records may be inconsistent."""
+        """Raise Unavailable on a secondary during a full copy from its primary, when records may be inconsistent."""
         bookmark = self._receiver.bookmark
         if self._state_tracker.secondary and bookmark is not None and not bookmark.whole:
             raise Unavailable(
@@ -326,7 +335,7 @@ class Transitions(Secondaries):
             )
 
     async def _wait_for_fencing(self, replication_state: ReplicationState) -> None:
-        """Wait until fencing has stopped the old primary, if fencing is configured."""
+        """Wait until the `stop-writes-after` limit, if one is set, has made the old primary stop writing."""
         if replication_state.stop_writes_after_s:
             left_s = self._reporter.silence(promotion_delay_s(replication_state.stop_writes_after_s))
             if left_s > PROMOTION_WAIT_S_MAX:
@@ -341,8 +350,10 @@ class Transitions(Secondaries):
     # Superseded
 
     async def superseded(self, site: Site, theirs: Sequence[Epoch], name: str, mode: Mode = Mode.DR) -> None:
-        """Stop accepting writes because another cluster was promoted. This cluster follows it after retaining unsent
-        data. Raise FailedPrecondition if the two were promoted independently.
+        """Stop accepting writes because another cluster was promoted in place of this one.
+
+        This cluster saves its unreplicated changes, and then becomes that cluster's secondary. Raise FailedPrecondition
+        if the two were promoted independently.
         """
         replication_state = self._state_tracker.current
         if replication_state is None:
@@ -371,7 +382,9 @@ class Transitions(Secondaries):
         _log.warning("replication_superseded", by=site.name, epoch=theirs[-1].number, after=after)
 
     async def retain_unsent(self) -> None:
-        """Retain the data that the promoted cluster lacks, then follow that cluster."""
+        """Save the data that the promoted cluster lacks, so that an operator can re-apply it, then become its
+        secondary.
+        """
         async with self._promotion:
             part = self._state_tracker.following
             if part is None or (pending := part.superseded) is None:
@@ -385,7 +398,9 @@ class Transitions(Secondaries):
         await self._retain(part.epoch, epochs.find_fork(part.epochs, theirs, mode), FIRST_KEYS[mode], end)
 
     async def _retain(self, epoch: Epoch, fork: Fork | None, first: bytes, end: bytes | None) -> None:
-        """Retain the data between two keys that the other side of a fork lacks."""
+        """Save the data between two keys that the promoted cluster never received, so that an operator
+        can re-apply it.
+        """
         if fork is None:
             return
 
@@ -404,7 +419,7 @@ class Transitions(Secondaries):
         _log.warning("replication_kept_unsent", records=count)
 
     async def forget_unsent(self) -> None:
-        """Delete the retained unsent data."""
+        """Delete the unreplicated changes that this cluster saved when another cluster was promoted."""
         await self._commit(Batch(deletes=tuple(unsent.keys(self._raft.state))))
 
     async def announced(self, names: Sequence[str]) -> None:
@@ -418,7 +433,9 @@ class Transitions(Secondaries):
         await self._store(replace(replication_state, secondaries=secondaries, announce_to=announce_to))
 
     async def apply_primary_report(self, report: wire.Reported) -> None:
-        """Store changes in the primary's nodes, epochs, secondaries and fencing limit."""
+        """Store what the primary reports about itself: its nodes, promotions, secondaries and `stop-writes-after`
+        limit.
+        """
         replication_state = self._state_tracker.current
         part = None if replication_state is None else replication_state.following
         if (

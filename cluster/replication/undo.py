@@ -24,14 +24,17 @@ BATCH_BYTES, BATCH_RECORDS = 1024 * 1024, 5000
 
 
 class UndoRecord(msgspec.Struct, frozen=True, array_like=True):
-    """A record as it was before the copy. stored: None if it did not exist."""
+    """A record as it was before a full copy from the primary replaced it. stored: None if it did not exist."""
 
     key: bytes
     stored: bytes | None
 
 
 def undo_records(state: StateMachine, changes: Iterable[Change]) -> Iterator[list[Put]]:
-    """Yield batches of undo records for the keys that these changes affect and that have none yet."""
+    """Yield batches that save the records which these changes will replace, so that a full copy can be undone.
+
+    Records that are already saved are skipped.
+    """
     puts: dict[bytes, Put] = {}
     size = 0
     for change in changes:
@@ -50,8 +53,11 @@ def undo_records(state: StateMachine, changes: Iterable[Change]) -> Iterator[lis
 
 
 async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Callable[[Batch], Awaitable[None]]) -> bool:
-    """Restore the state from before an unfinished copy, and return whether there was one to restore. Nothing else may
-    commit changes of the primary meanwhile. After an interruption, either the rollback or a new copy can follow."""
+    """Undo an unfinished full copy from the primary, and return whether there was an earlier state to restore.
+
+    Nothing else may commit changes of the primary meanwhile. After an interruption, either the rollback or a new copy
+    can follow.
+    """
     if bookmark is None or not bookmark.usable or not (held := bookmark.held(state.restored_at)).behind:
         return False
     if not bookmark.copying:  # the feed must not continue on a partly restored state
@@ -98,7 +104,7 @@ def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:
 
 
 def names(state: StateMachine) -> list[bytes]:
-    """Return the keys of up to one batch of undo records."""
+    """Return up to one batch of keys of the records that were saved to undo a full copy from the primary."""
     keys: list[bytes] = []
     for name, _ in state.stored_after(_PREFIX, successor(_PREFIX)):
         keys.append(name)

@@ -21,7 +21,7 @@ _TAGS = (1 << 63 - REVISION_BITS) - 1
 
 
 class WatchPositions:
-    """Translates this node's revisions into watch positions."""
+    """Translates this node's revisions into the positions from which clients resume a watch, also after a failover."""
 
     def __init__(self, raft: RaftNode, state_tracker: ReplicationStateTracker, receiver: Receiver) -> None:
         self._raft = raft
@@ -29,7 +29,7 @@ class WatchPositions:
         self._receiver = receiver
 
     def at(self, revision: int) -> int:
-        """Return the position of the current state, given this cluster's own latest revision."""
+        """Return the watch resume position of the current state, given this cluster's own latest revision."""
         current, following = self._state_tracker.current, self._state_tracker.following
         if current is None:
             return revision
@@ -45,6 +45,9 @@ class WatchPositions:
 
 @lru_cache(maxsize=4)
 def _tag(*history: str | bytes | int) -> int:
-    """Return the upper bits for a history; never 0, which is the tag of a cluster that does not replicate."""
+    """Return the upper bits of a watch position, which identify the cluster's replication history.
+
+    Never 0, which is the tag of a cluster that does not replicate.
+    """
     digest = hashlib.blake2b(msgspec.msgpack.encode(history), digest_size=8).digest()
     return (int.from_bytes(digest) % _TAGS + 1) << REVISION_BITS

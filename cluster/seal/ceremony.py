@@ -40,7 +40,9 @@ class ShareCollector:
         self._progress: UnsealProgress | None = None
 
     def submit_share(self, nonce: str, config: SealConfig, text: str) -> bytes | None:
-        """Add a share, and return the share key once the threshold is reached. Raises ShareRejected."""
+        """Add a key share. Once the threshold is reached, return the key that the shares combine to. Raises
+        ShareRejected.
+        """
         share = shares.decode(text)
         if self._progress is None or (self._nonce, self._progress.set_id) != (nonce, config.set_id):
             self.forget()
@@ -68,7 +70,7 @@ class ShareCollector:
 
 
 class CeremonyStore(Generic[R]):
-    """Reads and commits one ceremony's record, together with the changes that the ceremony causes."""
+    """Reads and commits the record of a rekey or root token generation, together with the changes that it causes."""
 
     def __init__(
         self,
@@ -88,7 +90,10 @@ class CeremonyStore(Generic[R]):
         self._wait_s = wait_s
 
     async def open(self) -> CeremonyView[R]:
-        """Return the ceremony's record and the seal's. Leader only. Raises Sealed, NotLeader or NoLeader."""
+        """Read the record of the rekey or root token generation in progress, and the seal configuration.
+
+        Leader only. Raises Sealed, NotLeader or NoLeader.
+        """
         _ = self._seal.barrier
         if not self._consensus.leads():
             raise reliable_commit.not_leading(self._consensus.status())
@@ -107,11 +112,13 @@ class CeremonyStore(Generic[R]):
         )
 
     def put(self, view: CeremonyView[R], record: R) -> None:
-        """Store the record in the view's transaction."""
+        """Write the record of a rekey or root token generation in the view's transaction."""
         view.transaction.put(self._path, encode_after_format(record))
 
     def delete(self, view: CeremonyView[R]) -> None:
-        """Delete the record in the view's transaction, which ends the ceremony."""
+        """Delete the record of a rekey or root token generation in the view's transaction, which ends
+        that operation.
+        """
         view.transaction.delete(self._path)
 
     async def commit(
@@ -158,7 +165,7 @@ class CeremonyStore(Generic[R]):
 
 
 class CeremonyView(Generic[R]):
-    """A ceremony's state at one point in time, and the transaction that may change it."""
+    """The state of a rekey or root token generation at one point in time, and the transaction that may change it."""
 
     __slots__ = ("config", "feature_level", "record", "seal_revision", "transaction")
 
