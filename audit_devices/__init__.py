@@ -1,1 +1,1 @@
-"""Layer 4: audit devices, one file each."""
+"""The built-in audit devices, one module each (layer 4 of the architecture)."""

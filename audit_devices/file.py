@@ -122,7 +122,7 @@ def _size(text: str) -> int:
 
 
 class _Waiting:
-    """Entries that are queued together for the writer. Their future completes exactly once."""
+    """Audit entries that are queued together for the writer thread, with a future that completes exactly once."""
 
     __slots__ = ("_future", "_loop", "entries")
 

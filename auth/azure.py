@@ -88,10 +88,10 @@ _LOGIN: Mapping[str, Field] = {
 
 
 _TENANT = ":tenant"
-"""The key of `Login.known` that records the tenant."""
+"""The key under which a login stores its Azure tenant (in `Login.known`), for checks at token renewal."""
 
 _GROUPS = ":groups"
-"""The key of `Login.known` that records which of the role's bound groups the identity was in."""
+"""The key under which a login stores the role's bound groups that the identity was in, for checks at token renewal."""
 
 
 class Config(Redacted, frozen=True, kw_only=True):

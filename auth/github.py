@@ -44,7 +44,7 @@ _REFUSED = "the GitHub token is invalid, or its owner is not a member of the org
 _WHO = "GitHub"
 _DEPRECATED_NAMES = {"token_ttl": "ttl", "token_max_ttl": "max_ttl"}
 _ACCOUNT_ID = ":account_id"
-"""The key of `Login.known` that records the account's number."""
+"""The key under which a login stores the numeric GitHub account ID (in `Login.known`)."""
 _VALUE: Mapping[str, Field] = {"value": Policies("Policies to attach to tokens.")}
 
 _CONFIG: Mapping[str, Field] = {

@@ -49,7 +49,10 @@ _ISSUER = "kubernetes/serviceaccount"
 _TOKEN_BYTES_MAX = 64 * 1024
 _BY_UID, _BY_NAME = "serviceaccount_uid", "serviceaccount_name"
 _LABELS = ":labels"
-"""The key of `Login.known` that records the namespace's labels as JSON, if the role's selector accepted them."""
+"""The key under which a login stores its Kubernetes namespace's labels for token renewal.
+
+They are stored as JSON in `Login.known`, if the role's namespace selector accepted them.
+"""
 _PATTERNS = {
     "bound_service_account_names": re.compile(r"[a-z0-9*]([a-z0-9*.-]*[a-z0-9*])?"),
     "bound_service_account_namespaces": re.compile(r"[a-z0-9*]([a-z0-9*-]*[a-z0-9*])?"),

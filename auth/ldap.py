@@ -55,7 +55,7 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 _REFUSED = "invalid username or password, or login is not allowed from this address"
 
 _USER_ENTRY = "ldap_user_entry"
-"""A key of `Login.known`: the name of another entry in `users/` that applies to the token."""
+"""The key under which a login stores the name of a `users/` policy mapping that applies under another user name."""
 
 _CONFIG: Mapping[str, Field] = {**DIRECTORY, **TOKEN_FIELDS}
 _LOGIN = {"password": Text("The user's password.", bytes_max=1024, required=True, secret=True)}

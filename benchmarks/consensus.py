@@ -29,7 +29,10 @@ MIB = 1024 * 1024
 FILL_VALUE_BYTES = 16 * 1024
 FILL_AT_ONCE = 32
 AWAY_S = 6.0
-"""Log compaction ignores a member after five seconds without contact (cluster/raft/timing.py)."""
+"""How long a member must be out of contact before Raft log compaction ignores it, in seconds.
+
+The limit is five seconds (cluster/raft/timing.py).
+"""
 
 SMALL_LOG_TAIL = 100
 IDLE_S = 3.0
@@ -246,7 +249,10 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
 
 
 def _while_sent(leader: Worker, away: Worker, foreground: Mapping[str, float], run: _Run) -> float:
-    """Add writes to `run` until `away` has installed its snapshot. Return the seconds since its restart."""
+    """Measure writes into `run` until the restarted node `away` has installed its snapshot.
+
+    Return the seconds since its restart.
+    """
     deadline = time.monotonic() + SNAPSHOT_S
     while (installed := _installed(away)) is None:
         run.add(leader.ask("write", seconds=0.5, **foreground))
@@ -257,7 +263,7 @@ def _while_sent(leader: Worker, away: Worker, foreground: Mapping[str, float], r
 
 
 class _Run:
-    """Samples accumulated over several worker commands."""
+    """The latency samples of one measurement, accumulated over several commands to the worker processes."""
 
     def __init__(self) -> None:
         self._samples: list[tuple[float, float]] = []

@@ -38,14 +38,17 @@ class Round:
 
 @dataclass(frozen=True)
 class Series:
-    """The rounds of one workload on one server. Rates and CPU times are medians; latencies are pooled."""
+    """All timed rounds of one benchmark workload on one server.
+
+    Rates and CPU times are medians over the rounds; latencies are pooled.
+    """
 
     workload: str
     server: str
     rounds: Sequence[Round]
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
-        """Return the median of `Round.cpu_us`."""
+        """Return the server's CPU microseconds per operation, as the median over the rounds."""
         figures = [figure for round_ in self.rounds if (figure := round_.cpu_us(at_rest)) is not None]
         return median(figures) if figures else None
 
@@ -143,7 +146,7 @@ class Comparison:
         return {"failed": failed, "elections": summary.elections, "anonymous_mib": summary.anonymous_mib}[figure]
 
     def pairs(self) -> list[tuple[Series, Series]]:
-        """Pair each series of the first server with the same workload's series on every other server."""
+        """Pair the first server's results for each workload with every other server's results for that workload."""
         first = self.servers[0].name
         return [
             (mine, other) for other in self.series if other.server != first and (mine := self.of(other.workload, first))

@@ -53,7 +53,7 @@ def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -
 
 
 def _alone(records: Sequence[Record]) -> Comparison | None:
-    """Return the last of the comparisons with the fewest servers, which had the least resource contention."""
+    """Return the latest of the benchmark runs with the fewest servers, which had the least resource contention."""
     comparisons = [one.comparison for one in records if one.comparison is not None]
     return min(reversed(comparisons), key=lambda one: len(one.servers), default=None)
 

@@ -35,7 +35,10 @@ TIMEOUT_S = 120.0
 
 @dataclass(frozen=True)
 class Stall:
-    """The longest stall of any node, for a request sent to the leader, and to a follower (None with one node)."""
+    """The longest time that one request blocked any node's event loop.
+
+    It is measured for a request sent to the leader, and to a follower (None with one node).
+    """
 
     request: str
     token: bool
@@ -45,7 +48,7 @@ class Stall:
 
     @property
     def longest_ms(self) -> float:
-        """The longer of the leader's and the follower's stall."""
+        """The longer event loop stall: with the request sent to the leader, or to a follower."""
         return max(self.leader_ms, self.follower_ms or 0.0)
 
 

@@ -15,13 +15,16 @@ from holdfast.benchmarks.record import Comparison, Record, Series
 DEFAULT = Path(__file__).with_name("targets.yaml")
 
 SCALE = "scale"
-"""The pseudo-workload for results of `holdfast-bench scale` (`Scale.figure`)."""
+"""The workload name by which a performance target refers to the results of `holdfast-bench scale`."""
 
 REST = "rest"
-"""The pseudo-workload of an idle cluster. Its `busiest_ms` is the busiest node's CPU milliseconds per second."""
+"""The workload name by which a performance target refers to an idle cluster.
+
+Its metric `busiest_ms` is the busiest node's CPU milliseconds per second.
+"""
 
 WHOLE_RUN = "all"
-"""The pseudo-workload for the totals of a run (`Comparison.total`)."""
+"""The workload name by which a performance target refers to a whole run's totals, such as its elections."""
 
 RUN_FIGURES = ("failed", "elections", "anonymous_mib")
 

@@ -96,7 +96,7 @@ def commit() -> str:
 
 @dataclasses.dataclass(frozen=True)
 class Job:
-    """A scheduled run. host: a host name, or "auto"."""
+    """One scenario run that is scheduled in a set of chaos runs. host: the network environment's name, or "auto"."""
 
     scenario: Scenario
     settings: Settings
@@ -233,7 +233,10 @@ class CampaignRunner:
 
 
 def choose_host(scenario: Scenario, wanted: str = "auto") -> tuple[str, str]:
-    """Return (host, ""), or ("", reason) with the faults that this machine cannot inject."""
+    """Choose the network environment for a scenario's nodes.
+
+    Return (its name, ""), or ("", reason) with the faults that this machine cannot inject.
+    """
     host, reason = selection.choose(scenario.all_needs, wanted)
     if not host:
         faults = {step.fault.name: step.fault.needs for step in scenario.timeline}

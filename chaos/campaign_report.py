@@ -52,7 +52,7 @@ def count_results(outcomes: Sequence[Outcome]) -> str:
 
 
 def self_check_table(checks: Sequence[Outcome]) -> str:
-    """Render an aligned Markdown table with one row per self-check."""
+    """Render a Markdown table with one row per self-check: a run with an injected bug that checkers must detect."""
     rows = [["self-check", "must detect", "detected by", "verdict"]]
     for check in checks:
         detected_by = [judgement.checker for judgement in check.judgements if judgement.ok is False]

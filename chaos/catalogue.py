@@ -1,4 +1,7 @@
-"""The registry of scenarios: those defined in `scenarios/`, the self-checks and their controls."""
+"""The registry of chaos scenarios.
+
+It has those in `scenarios/`, the self-checks (which inject a known bug) and their controls (the same without the bug).
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ _DISCOVERED: dict[str, Scenario] = {
 
 
 def names() -> list[str]:
-    """Return the names of the scenarios, then of the self-checks. Controls are omitted: they run only when named."""
+    """Return the names of the scenarios, then of the self-checks, which inject a known bug.
+
+    The bug-free control runs of the self-checks are omitted: they run only when named.
+    """
     return [*sorted(_DISCOVERED), *sorted(SELF_CHECKS)]
 
 

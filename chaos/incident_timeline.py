@@ -76,7 +76,7 @@ def compare_timelines(incident: Incident, entries: Sequence[Entry], time_scale: 
 
 
 def remark(text: str) -> Finder:
-    """Return a finder for a fixed remark without a time."""
+    """Return a timeline lookup that ignores the run's history and always gives a fixed remark without a time."""
     return lambda _entries: Moment(text)
 
 

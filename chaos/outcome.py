@@ -61,7 +61,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def missed(self) -> list[str]:
-        """The checkers of a self-check that did not detect its bug."""
+        """In a run with a deliberately injected bug, the checkers that should have detected it but did not."""
         return missed(self.judgements, self.caught_by)
 
 
@@ -88,7 +88,7 @@ def read(folder: Path) -> Outcome:
 
 
 def missed(judgements: Sequence[Judgement], caught_by: Sequence[str]) -> list[str]:
-    """Return the checkers in `caught_by` that reported no violation."""
+    """Return the checkers that should have detected an injected bug (`caught_by`) but reported no violation."""
     noticed = {judgement.checker for judgement in judgements if judgement.ok is False}
     return [checker for checker in caught_by if checker not in noticed]
 

@@ -42,13 +42,13 @@ SMOKE = frozenset(
         "plaintext-on-disk",
     }
 )
-"""The self-checks that `make test-all` runs."""
+"""The self-checks (runs with a known bug that the checkers must detect) that `make test-all` runs."""
 
 LEASE_BOUND_S = 25.0
 """The seconds by which a lease may outlive its TTL on a new, healthy cluster: a new leader expires none for 15 s."""
 
 LEASE_LATE_S = 10.0
-"""The bound on late lease revocation, without the 15 s that the checker excludes."""
+"""How late a lease may be revoked, in seconds, not counting the 15 s in which a new leader expires none."""
 
 GRACE_S = 3.0
 """A short quorum loss grace period, in seconds, that still exceeds an election on a busy machine."""
@@ -166,7 +166,7 @@ def _self_check(bug: str) -> Scenario:
 
 
 SELF_CHECKS: dict[str, Scenario] = {SELF_CHECK + bug: _self_check(bug) for bug in BUGS}
-"""The self-check of each bug, by scenario name."""
+"""The scenario that injects each known bug to verify that the checkers detect it, by scenario name."""
 
 CONTROLS: dict[str, Scenario] = {CONTROL + bug: _control(bug) for bug in BUGS}
-"""The control of each self-check, by scenario name."""
+"""Each bug-injecting scenario without its bug, by scenario name. These control runs must pass."""

@@ -230,7 +230,10 @@ class Core:
         )
         self.secondary = self._writes.secondary
         self.refuse: Callable[[], None] | None = None
-        """Raises the error for all requests while this cluster serves none; otherwise None. Actions are exempt."""
+        """A function that raises the error for every request while this cluster serves none; otherwise None.
+
+        Node operations, such as sealing or promotion, are exempt.
+        """
         self.check_retry: Callable[[int], None] | None = None
         """Called with the age of a retry in milliseconds. Raises if the outcome of the first attempt may have been
         lost. None if outcomes are always known.
@@ -412,8 +415,10 @@ class Core:
         self._writes.forget()
 
     def stop_serving(self, refuse: Callable[[], None] | None, check_tokens: Callable[[], None] | None) -> None:
-        """Reject requests with the error that `refuse` raises, and token-authorized actions with the error that
-        `check_tokens` raises. Pass None for both to resume serving.
+        """Make this node reject requests, as on a disaster recovery secondary.
+
+        Requests fail with the error that `refuse` raises, and token-authorized node operations (such as sealing) with
+        the error that `check_tokens` raises. Pass None for both to resume serving.
         """
         if refuse != self.refuse:
             self.refuse, self._actions.check_tokens = refuse, check_tokens
@@ -483,9 +488,9 @@ class Core:
         indexes: Sequence[int],
         deadline: Deadline,
     ) -> None:
-        """Run one cache tier on some reads of a batch.
+        """Try to serve some reads of a batch from one cache: cached responses or cached authorization decisions.
 
-        Reads that it does not serve are evaluated individually later.
+        The reads that miss are evaluated individually later.
         """
         if await batch.begin_iteration(self._rate_limiter):
             with contextlib.suppress(TimeoutError):
@@ -560,7 +565,7 @@ class Core:
     # --- writes
 
     async def _write(self, call: Call) -> Response:
-        """Commit a write on the leader, then run the action that it approved, if any."""
+        """Commit a write on the leader. If the write approved a pending node operation, run it afterwards."""
         if (begun := self._actions.begun(call.request)) is not None:
             return await self._audited(call, self._actions.repeated(call, begun))
         response = await (self._retries.write(call) if self._needs_own_id(call.request) else self._on_leader(call))
@@ -665,7 +670,9 @@ class Core:
         return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
 
     def _accept(self, request: Request, deadline: Deadline | None = None) -> Call:
-        """Validate a request and create its call. deadline: overrides the request's timeout."""
+        """Validate a request and create the object that tracks its processing. deadline: overrides the request's
+        timeout.
+        """
         canonical(request.namespace)
         split(request.path, request.operation)
         request_data.check(request)

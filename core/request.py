@@ -55,7 +55,7 @@ class RequestId(msgspec.Struct, frozen=True):
 
 
 class PreparedData(Redacted, frozen=True):
-    """The result of `request_data.prepare`. data: the object that was validated and encoded."""
+    """Request data that was validated and encoded in advance, in a worker thread. data: the original object."""
 
     data: dict[str, Any]
     canonical_json: str

@@ -72,7 +72,7 @@ class ApproleMethod:
         return 3600.0
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Tidy one page of secret IDs. Returns whether more remain."""
+        """Delete the expired secret IDs, and those of deleted roles, in one page. Returns whether more pages remain."""
         return (await tidy(view, context.now))[1]
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:

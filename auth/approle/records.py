@@ -93,7 +93,10 @@ class Hashes:
 
 
 async def hashes(view: StorageView, random_bytes: Callable[[int], bytes] | None = None) -> Hashes:
-    """Return the mount's hashes. Generates the salt if it is missing and random_bytes is given."""
+    """Return the mount's salted hasher for role IDs, secret IDs and accessors.
+
+    Generates the salt if it is missing and random_bytes is given.
+    """
     if random_bytes is not None and await view.get("salt") is None:
         view.put("salt", random_bytes(SALT_BYTES))
     return await view.parsed("salt", Hashes)
@@ -139,8 +142,10 @@ async def secret_id_with(view: StorageView, role: Role, hashed: str) -> SecretId
 
 
 class _NotKept(Exception):
-    """Prevents caching: of a missing record, so that unauthenticated clients cannot fill the cache, and of a record
-    that changes with every use.
+    """Raised to keep a lookup's result out of the cache.
+
+    Used for a missing record, so that unauthenticated clients cannot fill the cache, and for a record that changes with
+    every use.
     """
 
 

@@ -108,7 +108,7 @@ def role_paths() -> Sequence[PathSpec]:
 
 
 def _effects() -> Sequence[Effect]:
-    """Return the effects of the paths for single parameters, which read and write the role."""
+    """Declare that the per-parameter paths read and write the role, so that the role's restrictions cover them."""
     role = "role/{role_name}"
     writes = [
         Via(f"update {role}/{path}", Check.NOT_EXCLUDED, renamed={path.replace("-", "_"): name})

@@ -56,7 +56,7 @@ _LOGIN: Mapping[str, Field] = {
 
 
 _TAG = ":role_tag"
-"""The key of `Login.known` that records the instance's role tag."""
+"""The key under which a login stores the instance's role tag (in `Login.known`), for checks at token renewal."""
 
 
 class AwsMethod:
@@ -135,7 +135,7 @@ class AwsMethod:
         return role.params.login("", metadata=metadata)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report roles that a write would reject, and inferred instances that a caller could choose."""
+        """Report stored roles that would now fail validation, or that let a caller choose the inferred EC2 instance."""
         async for name, role in stored_records(view, "roles", Role):
             for finding in revalidate(f"role/{name}", check_role, role):
                 yield finding

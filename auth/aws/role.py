@@ -85,7 +85,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
 
 def exact_arns(patterns: Sequence[str]) -> Sequence[str]:
-    """Return the ARNs that have no wildcard."""
+    """Return the role's bound principal ARNs that have no wildcard."""
     return [pattern for pattern in patterns if not pattern.endswith("*")]
 
 

@@ -156,7 +156,7 @@ class CertMethod:
         return role.params.login("", metadata=metadata)
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report roles that a write would reject or warn about."""
+        """Report stored roles that would fail validation, or cause a warning, if they were written now."""
         return _ROLES.diagnose(view)
 
     async def authorities(self, view: StorageView) -> Sequence[str]:

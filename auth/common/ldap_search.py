@@ -66,7 +66,7 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
 
     @property
     def searches(self) -> bool:
-        """Whether an entry can be found without its password."""
+        """Whether the configuration allows searching for a user's entry without that user's password."""
         return bool(self.binddn or self.discoverdn)
 
     @property
@@ -282,7 +282,7 @@ def _find(ldap3: Any, connection: Any, directory: Directory, name: str) -> _Entr
 
 
 def _alias_suffix(directory: Directory) -> str:
-    """The part of the identifying value that the alias omits."""
+    """Return the suffix that is removed from the user's identifying LDAP attribute to form the entity alias name."""
     return "" if directory.alias_attribute == directory.userattr.lower() else f"@{directory.upndomain}".lower()
 
 
@@ -295,7 +295,7 @@ def _belongs_to_another(ldap3: Any, connection: Any, directory: Directory, alias
 
 
 def _identify(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
-    """Return the person with the canonical name only, or with the reason why there is none."""
+    """Return a `Person` that holds only the LDAP entry's canonical user name, or why it has no usable one."""
     alias = ldap_account.canonical_value(entry.dn, directory.alias_attribute, entry.attributes)
     if (suffix := _alias_suffix(directory)) and alias.lower().endswith(suffix):
         alias = alias[: -len(suffix)]
@@ -311,7 +311,10 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
     person = _identify(ldap3, connection, directory, name, entry)
 
     def is_own(candidate: str) -> bool:
-        """Users may be able to edit an attribute such as mail: its value must not give them another user's name."""
+        """Return whether a user name belongs to this LDAP entry and not to another user.
+
+        Users may be able to edit an attribute such as mail: its value must not give them another user's name.
+        """
         candidate_entry = entry if candidate == name else _find(ldap3, connection, directory, candidate)
         if candidate_entry is None or candidate_entry.dn != entry.dn:
             return False

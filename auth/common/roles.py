@@ -122,7 +122,7 @@ class Roles(Records[T]):
         return {**presented, **record.params.to_response()}
 
     async def diagnose(self, view: StorageView) -> AsyncIterator[Finding]:
-        """Report the roles that a write would reject or warn about."""
+        """Report stored roles that would fail validation, or cause a warning, if they were written now."""
         async for name, role in stored_records(view, self.folder, self.kind):
             path = f"{self._at}/{name}"
             findings = revalidate(path, self._check, role)

@@ -154,7 +154,7 @@ class GcpMethod:
         return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report roles that a write would reject."""
+        """Report stored roles that would fail validation if they were written now."""
         async for name, role in stored_records(view, "roles", Role):
             for finding in revalidate(f"role/{name}", _check_role, role):
                 yield finding

@@ -49,10 +49,10 @@ _REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not m
 _PEM_BYTES_MAX = 64 * 1024
 
 _OIDC_LOGIN = "oidc_login"
-"""Recorded with the token of a user who logged in at the provider."""
+"""Marks a token as issued by an interactive login at the OIDC provider, not by a login with a JWT."""
 
 _SAID = ":said"
-"""The key of `Login.known` that records the login's `claims.MatchedClaims`, as JSON."""
+"""The key under which a login stores the JWT claims that matched its role, as JSON, for checks at token renewal."""
 
 _CASE_INSENSITIVE_CLAIMS = ("email", "mail", "preferred_username", "unique_name", "upn", "username")
 """User claims that providers compare case-insensitively. Others, such as sub, are opaque and case-sensitive."""
@@ -198,7 +198,7 @@ class JwtMethod:
         )
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report roles that a write would reject or warn about."""
+        """Report stored roles that would fail validation, or cause a warning, if they were written now."""
         return _ROLES.diagnose(view)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:

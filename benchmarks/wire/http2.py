@@ -139,7 +139,10 @@ class Http2Connection:
         return done
 
     def _block(self, method: bytes, headers: Headers) -> bytes:
-        """Return the compressed headers except :path. The second encoding is fully indexed and is cached."""
+        """Return a request's HPACK-compressed headers, except :path.
+
+        The second time that the same headers are encoded, the result has only table indexes and is cached.
+        """
         known = self._blocks.get((method, headers))
         if known:
             return known

@@ -73,7 +73,7 @@ class DecryptsAfterRotations:
 
 
 def _reported(done: Sequence[Operation], written: dict[str, Operation]) -> set[str]:
-    """Return the writes acknowledged before the primary reported a position that replication then reached."""
+    """Return the acknowledged writes that the primary's replication status showed to have reached the secondary."""
     reports = [operation for operation in done if operation.invoke.f == "copied"]
     copied = max((_value(operation)["copied"] for operation in reports), default=0)
     since_ns = max((op.invoke.time_ns for op in reports if _value(op)["written"] <= copied), default=0)

@@ -128,7 +128,9 @@ class _Register:
             raise _Refuted(f"version {read.version} was read before it was written", read, write)
 
     def _fill_gaps(self) -> None:
-        """Assign each unobserved version its own write, invoked before any later version was observed.
+        """Match each version that no client saw with a write whose outcome is unknown.
+
+        That write must have been invoked before any later version was observed.
 
         These deadlines increase with the version, so greedily assigning the earliest remaining write is exact. A CAS
         fits only one version and is preferred.

@@ -35,7 +35,7 @@ class NamespaceHost(ABC):
 
     name = ""
     own: frozenset[str] = frozenset()
-    """The capabilities of the host itself, regardless of which tools are installed."""
+    """The fault injection features of this network environment, regardless of which tools are installed."""
 
     def __init__(self, folder: Path, *, names: bool = False) -> None:
         self._folder = folder

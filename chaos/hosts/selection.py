@@ -107,7 +107,7 @@ def host_unavailable_reason(name: str) -> str:
 
 
 def choose(needs: Iterable[str], wanted: str = "auto") -> tuple[str, str]:
-    """Return (host name, ""), or ("", reason) if no host is suitable."""
+    """Choose a network environment (host) for the nodes. Return (its name, ""), or ("", reason) if none fits."""
     reasons: list[str] = []
     for name in NAMES if wanted == "auto" else (wanted,):
         if name not in _HOSTS:

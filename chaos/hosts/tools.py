@@ -36,5 +36,5 @@ def compiler() -> str:
 
 
 def machine_capabilities() -> frozenset[str]:
-    """Return the capabilities that depend on installed tools rather than on the host."""
+    """Return the fault injection features that depend on installed tools, not on the nodes' network environment."""
     return frozenset({Capability.COMPILER}) if compiler() else frozenset()

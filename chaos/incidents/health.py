@@ -60,7 +60,7 @@ class HealthChecks:
         """Do nothing."""
 
     def expect(self) -> None:
-        """Clear the raised alarms, so that a later `waits` waits for a new alarm."""
+        """Clear the health check alarms raised so far, so that a later step waits for a new alarm."""
         for event in self._raised.values():
             event.clear()
 

@@ -86,7 +86,7 @@ def reads_report(who: str) -> Fault:
 
 
 def promotes(who: str) -> Fault:
-    """Return a step that enforces the staged rule despite its report."""
+    """Return a step that enforces the report-only network rule, although its report shows blocked clients."""
 
     def promote(world: World) -> Mapping[str, Any]:
         holdfast(world, "network-rule", "promote", RULE, "-force")
@@ -140,7 +140,10 @@ def fixes_rule(who: str) -> Fault:
 
 
 def alarm(text: str, *, after: Finder) -> Finder:
-    """Return a finder for the first alarm after `after`. `text` may include the alarm's reason as {why}."""
+    """Return a function that finds the first health check alarm after `after` in a run's history.
+
+    `text` may include the alarm's reason as {why}.
+    """
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         began = after(entries)

@@ -34,7 +34,7 @@ def prepare_disks(world: World) -> None:
 
 
 def disk_of(world: World, node_id: str) -> DiskShim:
-    """Return a node's disk shim."""
+    """Return the controller of the preloaded library that injects faults into a node's disk I/O."""
     return DiskShim(world.folder / "disks" / node_id, world.cluster.nodes[node_id].data_dir)
 
 

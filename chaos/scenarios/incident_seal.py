@@ -68,7 +68,10 @@ SERVED: Finder = first_served(NETWORK_BACK, "the first application write succeed
 
 
 def incident(*, attempt: Finder, emergency: Finder) -> Incident:
-    """Return the original timeline. `attempt` and `emergency` find this scenario's counterparts of its manual steps."""
+    """Return the real incident's timeline, for comparison with a run.
+
+    `attempt` and `emergency` find this scenario's counterparts of the incident's manual steps.
+    """
     return Incident(
         "Seal and unseal failure at Spotify, January 2023",
         "02:00",

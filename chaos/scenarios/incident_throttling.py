@@ -31,7 +31,7 @@ FOR_EVERYBODY: Mapping[str, Any] = {"path": "", "rate": RATE, "group_by": "none"
 """One account-wide limit, as in the original system: running services share it with starting services."""
 
 FOR_THE_ROLLOUT: Mapping[str, Any] = {"path": "secret/data/rollout", "rate": RATE, "group_by": "none"}
-"""The account-wide rate, applied only to the secrets that starting services read."""
+"""A rate limit with the account-wide rate that covers only the secrets that starting services read."""
 
 BEGINS, ROLLBACK, AGAIN = "the deployment starts", "the rollback", "the deployment starts again"
 

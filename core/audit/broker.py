@@ -67,7 +67,7 @@ class _Waiting:
         self._devices = devices
 
     def end(self, *, taken: bool) -> None:
-        """Record one device's result."""
+        """Record whether one audit device stored this request's entries."""
         self._devices -= 1
         if (taken or not self._devices) and not self.taken.done():
             self.taken.set_result(taken)
@@ -171,7 +171,7 @@ class AuditBroker:
         self._on_outage = on_outage
 
     async def current(self, txn: Transaction) -> AuditBroker:  # noqa: ARG002  (AuditSource's form)
-        """Return this broker, whose devices are fixed."""
+        """Return this broker itself: as an `AuditSource` it always provides the same audit devices."""
         return self
 
     @property

@@ -47,7 +47,7 @@ def audit_caller(
 
 
 Hashed = msgspec.Raw
-"""The hashed data of a repeatable response, encoded as JSON."""
+"""The HMAC-hashed data of a response, encoded as JSON and cached for the audit entries of identical responses."""
 
 
 _ANONYMOUS = audit_caller()
@@ -115,8 +115,10 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
     def about_others(self) -> Sequence[bytes]:
-        """Return the encoded request part, split at the ID, path and address, for reuse by entries that differ only in
-        those.
+        """Return the entry's encoded request fields as a template, with gaps for the request ID, path and client
+        address.
+
+        Audit entries that differ only in those three values reuse the template.
         """
         return _ENCODER.encode(_request_fields(self, *[msgspec.Raw(_GAP)] * 3))[1:-1].split(_GAP)
 

@@ -1,6 +1,6 @@
-"""Builds the audit lines of a batch of reads with cached decisions.
+"""Builds the audit lines for a batch of reads whose authorization was cached.
 
-They equal the lines that AuditTrail would write.
+The lines equal those that AuditTrail would write for each read.
 """
 
 from __future__ import annotations

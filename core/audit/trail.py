@@ -35,7 +35,10 @@ EFFECTS_MAX = 4096
 
 
 class AuditContext(NamedTuple):
-    """The audit state that equal requests share, cached with their decision. The fields are those of AuditTrail."""
+    """The audit state that identical requests share, cached with their authorization decision.
+
+    The fields are those of AuditTrail.
+    """
 
     broker: AuditBroker | None
     hasher: Hasher | None
@@ -51,7 +54,7 @@ class AuditContext(NamedTuple):
 
 
 class AuditTrail:
-    """The audit entries of one request: first its decision, then its outcome, each recorded once.
+    """The two audit entries of one request: its authorization decision and then its outcome, each recorded once.
 
     A write awaits `decision` first, so that nothing changes unrecorded. A read only notes its decision (`decided`),
     which is recorded together with the outcome before the response is sent.
@@ -82,15 +85,18 @@ class AuditTrail:
         self.clear_keys: tuple[Sequence[str], Sequence[str]] = (), ()
         """The request and response fields that the mount is tuned to record in plaintext."""
         self.network_rule = ""
-        """The staged network rule that would have denied the request."""
+        """The network rule whose staged (report-only) address list would have denied the request."""
         self.effects: tuple[tuple[str, str], ...] = ()
-        """The name and canonical path of each effect besides that of the request's own path."""
+        """The operations that the request performs besides that of its own path, each as a name and its canonical API
+        path.
+        """
         self.approved: AuditTrail | None = None
-        """The trail of the approved request that this request runs. It has the same outcome."""
+        """If this request executes an approved request, the audit trail of that request, which gets the same outcome.
+        """
         self._subrequests: dict[tuple[str, bool], Sequence[bytes]] | None = None
 
     def note_effect(self, name: str, path: str) -> None:
-        """Add an effect to the entries that are not recorded yet."""
+        """Add to the unwritten audit entries an operation that the request performs besides that of its own path."""
         if self._hasher is not None and len(self.effects) < EFFECTS_MAX and (name, path) not in self.effects:
             self.effects += ((name, path),)
 
@@ -132,7 +138,10 @@ class AuditTrail:
             self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
 
     def record_caller(self, describe: Callable[[Hasher, str], AuditCaller]) -> None:
-        """Take the caller part of the entries from a cache. describe: receives the hasher and the request's token."""
+        """Set the `auth` object of this request's audit entries from a cache.
+
+        describe: receives the hasher and the request's token.
+        """
         if self._hasher is not None:
             self._audit_caller = describe(self._hasher, self._request.token)
 
@@ -150,7 +159,7 @@ class AuditTrail:
         )
 
     def resume(self, audit_context: AuditContext) -> None:
-        """Restore the state that was cached with an equal request's decision."""
+        """Restore the audit state that was cached with the authorization decision of an identical request."""
         self._noted_as_is = False
         (
             self._broker,
@@ -180,7 +189,7 @@ class AuditTrail:
             await self.recorded(begun)
 
     def begin_decision(self) -> None:
-        """Start recording the decision. `decision` waits for it."""
+        """Start writing the audit entry that says the request was allowed. `decision` waits for the write."""
         self.decided()
         if self._noted is not None:
             assert self._broker is not None, "a noted entry implies a broker"
@@ -189,13 +198,17 @@ class AuditTrail:
                 self._deciding = self._broker.begin((self._like.encode(),))
 
     def abandoned(self) -> None:
-        """Record the noted decision of a request that was cancelled and will have no outcome."""
+        """Write the pending request entry (allowed or denied) of a cancelled request, which will have no response
+        entry.
+        """
         if self._noted is not None and self._broker is not None:
             self._broker.begin((self._noted.encode(),))
             self._noted, self._decided = None, True
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
-        """Record the outcome, and wait for the decision's entry if it is still in flight. Raises AuditFailed."""
+        """Write the response's audit entry, and wait for the request's entry if it is still in flight. Raises
+        AuditFailed.
+        """
         if response is not None:
             response = await self.prehash(response)
         begun = self.begin_outcome(response=response, error=error)
@@ -319,7 +332,7 @@ def describe_caller(
 
 
 class _Prehashed(dict[str, Any]):
-    """Replaces the data of a response that is only used for its audit entry. "hashed" has what the entry shows."""
+    """Stands in for response data that is already hashed for the audit log. "hashed" holds what the entry shows."""
 
 
 async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str]) -> Response:

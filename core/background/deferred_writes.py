@@ -25,7 +25,10 @@ from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
 PREFIX = "local/deferred"
-"""Holds `<mount UUID>/<name>`. A request that has a lease uses the lease's name."""
+"""The storage prefix of writes that await the primary cluster, each at `<mount UUID>/<name>`.
+
+A request that has a lease uses the lease's name.
+"""
 
 PAGE = 50
 
@@ -37,7 +40,10 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class _Deferred(msgspec.Struct, frozen=True, kw_only=True):
-    """mount_table: the path of the table that lists the mount. records: by absolute path."""
+    """The records that one request wrote on a secondary while the primary was unreachable.
+
+    mount_table: the path of the table that lists the mount. records: by absolute path.
+    """
 
     mount_table: str
     records: dict[str, bytes]
@@ -45,12 +51,15 @@ class _Deferred(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def store(txn: Transaction, mount: str, name: str, *, mount_table: str, records: Mapping[str, bytes]) -> None:
-    """Store the records of one request locally. mount: the mount's UUID."""
+    """Store one request's records on this secondary until the primary is reachable. mount: the mount's UUID."""
     txn.put(f"{PREFIX}/{mount}/{name}", msgspec.msgpack.encode(_Deferred(mount_table=mount_table, records={**records})))
 
 
 async def apply(txn: Transaction, mount: str, name: str) -> None:
-    """Move the deferred records of one request, if any, to their mount. Discard them if the mount is gone."""
+    """Move the records that one request stored locally during a primary outage, if any, to their mount.
+
+    Discard them if the mount is gone.
+    """
     path = f"{PREFIX}/{mount}/{name}"
     stored = await txn.get(path)
     if stored is None:
@@ -66,10 +75,13 @@ async def apply(txn: Transaction, mount: str, name: str) -> None:
 
 
 class DeferredWrites:
-    """Sends deferred records and provisional entities to the primary. It also runs after a promotion.
+    """Sends the primary the records and entities that this secondary created while the primary was unreachable.
 
-    barrier: returns the open barrier; raises Sealed. can_write: whether shared records can be committed now.
-    index: the index that the node's jobs share."""
+    It also runs after a promotion.
+    barrier: returns the open barrier; raises Sealed.
+    can_write: whether replicated records can be committed now.
+    index: the in-memory namespace and mount tables that the node's background jobs share.
+    """
 
     def __init__(
         self,
@@ -88,7 +100,7 @@ class DeferredWrites:
         self._index.on_forget(self._forget)
 
     async def turn(self) -> float:
-        """Send one page for each mount and namespace. A step of a LeaderLoop."""
+        """Send the primary one page of locally stored writes per mount and namespace. Runs on the leader."""
         if not self._consensus.leader_term() or not self._can_write():
             return IDLE_S
         listing, sent = self._transaction(), False

@@ -36,24 +36,30 @@ async def scopes_after(txn: Transaction, path: str | None, count: int) -> list[S
 
 
 class RemovedMounts(Protocol):
-    """Tells a primary which removed mounts its performance secondaries still have leases of."""
+    """Tells a primary which disabled mounts still have leases on its performance secondaries."""
 
     def begin_scan(self) -> Callable[[Collection[str]], None]:
         """On a secondary: return a function to call, after a scan, with the removed mounts that still have leases."""
         ...
 
     def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
-        """On the primary: return whether a secondary may still have leases of mounts removed by that revision."""
+        """On the primary: return whether a secondary may still have leases from mounts removed up to a storage
+        revision.
+        """
         ...
 
 
 class GarbageCollector:
-    """Cycles through the tables that list removed data. It needs none of its state, so it can restart at any time."""
+    """Deletes the data of disabled mounts and deleted namespaces, visiting each table that lists such data in turn.
+
+    Its in-memory state is disposable, so it can restart at any time.
+    """
 
     def __init__(self, index: MountIndex, removed_mounts: RemovedMounts | None = None) -> None:
         self._index = index
         self._clean: Tables | None = None
-        """On a secondary: the tables at the last scan that found no local data of a removed mount or namespace."""
+        """On a secondary: the namespace and mount tables as of the last scan that found no local data left to delete.
+        """
         index.on_forget(self._forget)
         self._removed_mounts = removed_mounts
         self._removed_at: dict[str, int] = {}

@@ -73,7 +73,7 @@ class Housekeeper:
         self._sweep_due_s = runtime.monotonic()
 
     async def turn(self) -> float:
-        """Run one LeaderLoop step and return the pause before the next."""
+        """Run one step of the leader's maintenance loop, and return the pause before the next."""
         return BUSY_S if await self.step() else IDLE_S
 
     async def step(self) -> bool:

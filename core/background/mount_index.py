@@ -19,7 +19,8 @@ from holdfast.storage.transaction import Transaction
 
 @dataclass(frozen=True, eq=False)
 class Tables:
-    """The tables at one time. A change produces a new object, so jobs detect changes by identity.
+    """A snapshot of all namespaces and mount tables. A change produces a new object, so jobs compare snapshots with
+    `is`.
 
     scopes: all namespaces in path order, the root first.
     mounts: the mount table of each namespace that this cluster has data for.
@@ -33,9 +34,10 @@ class Tables:
 
 
 class MountIndex:
-    """Follows the applied changes to the tables. barrier: returns the open barrier; raises Sealed.
+    """An in-memory copy of the namespace and mount tables, updated as Raft entries are applied.
 
-    It tells a job where to look for work, and is no precondition: a job that writes reads the table in its transaction.
+    It only tells a background job where to look for work: a job that writes rereads the table in its transaction.
+    barrier: returns the open barrier; raises Sealed.
     """
 
     def __init__(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> None:
@@ -81,9 +83,10 @@ class MountIndex:
                 raise
 
     async def _current_epoch(self) -> object:
-        """Return a value that changes when the state may have been replaced without a list of the changed keys.
+        """Return a value that changes when storage may have been replaced wholesale, by a Raft snapshot or a restore.
 
-        Only a follower installs a snapshot, and a restore raises the revision of every record, so also of these two.
+        Neither reports the changed keys. Only a follower installs a snapshot, and a restore raises the revision of
+        every record, including the two that are checked here.
         """
         barrier = self._barrier()
         keys = SEAL_KEY, barrier.physical(f"{tokens_prefix(ROOT)}/salt")
@@ -91,7 +94,9 @@ class MountIndex:
         return barrier, self._consensus.leader_term(), [record and record.revision for record in records]
 
     async def _load(self, known: Tables | None) -> Tables:
-        """Read the tables that are new or have changed. Each key is watched before it is read."""
+        """Read the namespace and mount tables that are new or have changed, watching each storage key before reading
+        it.
+        """
         txn = Transaction(self._consensus, self._barrier())
         changed, self._changed = self._changed, set()
         namespaces_key = txn.physical(TABLE_PATH)

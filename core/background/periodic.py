@@ -105,7 +105,7 @@ class PeriodicWork:
         self._index.on_forget(self._forget)
 
     async def turn(self) -> float:
-        """Run one LeaderLoop step and return the pause before the next."""
+        """Run one step of the leader's loop over periodic engine tasks, and return the pause before the next."""
         return BUSY_S if await self.step() else IDLE_S
 
     async def step(self) -> bool:
@@ -148,7 +148,7 @@ class PeriodicWork:
         return None
 
     async def _update_tasks(self) -> None:
-        """Follow the changes to the mount tables and to the cluster's role."""
+        """Update the set of periodic tasks after a change to the mount tables or to the cluster's replication role."""
         tables, secondary = await self._index.tables(), self._secondary()
         if self._tasks_of == (tables, secondary):
             return

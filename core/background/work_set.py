@@ -13,7 +13,10 @@ T = TypeVar("T", bound=Hashable)
 
 
 class WorkSet(Generic[T]):
-    """A set of items. An item is active until its folders are found empty, and again after any write below them."""
+    """Tracks which mounts or namespaces (items) may have background work.
+
+    An item is active until its storage folders are found empty, and again after any write below them.
+    """
 
     def __init__(self, consensus: Consensus) -> None:
         self._active: dict[T, None] = {}
@@ -23,17 +26,21 @@ class WorkSet(Generic[T]):
 
     @property
     def active(self) -> list[T]:
-        """The items that may have work."""
+        """The mounts or namespaces that may have background work."""
         return list(self._active)
 
     def replace(self, items: Collection[T]) -> None:
-        """Set the items. New items are active."""
+        """Replace the tracked mounts or namespaces. New ones are assumed to have background work."""
         for item in self._idle.keys() - items:
             self._activate(item)
         self._active = {item: None for item in items if item not in self._idle}
 
     async def is_idle(self, txn: Transaction, item: T, folders: Sequence[str]) -> bool:
-        """Return whether the folders of an active item are all empty, and if so, deactivate it. folders: full paths."""
+        """Return whether a mount's or namespace's work folders are all empty, and if so, stop treating it as having
+        work.
+
+        folders: full storage paths.
+        """
         if item not in self._active:
             return True
         del self._active[item]

@@ -1,4 +1,7 @@
-"""The effects of `identity/`. An entity or group has two canonical paths, by ID and by name, and both restrict it."""
+"""Declares which `identity/` paths do the same thing, so that a policy restriction on one also covers the others.
+
+An entity or group has two canonical paths, by ID and by name, and both restrict it.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,10 @@ from holdfast.core.plugin.effects import Effect, Via, vault_routes
 
 
 def _by_id_and_name(kind: str, verb: str, operation: str, *others: str) -> Sequence[Effect]:
-    """Describe one effect under both canonical routes. others: the routes whose parameters name the object."""
+    """Declare one operation on an entity or group under both its by-ID and its by-name path.
+
+    others: the routes whose parameters name the object.
+    """
     routes = [f"{operation} {kind}/{key}/{{{key}}}" for key in ("id", "name")]
     also = [Via(route, in_handler=True) for route in (*routes, *others)]
     return [Effect(f"{kind}.{verb}", route, also) for route in routes]
@@ -45,14 +51,17 @@ EFFECTS = (
 
 
 async def authorize(ctx: HandlerContext, effects: Sequence[Effect], target: Entity | Group) -> None:
-    """Raise PermissionDenied if a rule on the object's ID or name restricts the effect."""
+    """Raise PermissionDenied if a policy rule on the entity's or group's ID or name path forbids the operation."""
     await _authorize(ctx, effects, {"id": target.id, "name": target.name}, {})
 
 
 async def authorize_write(
     ctx: HandlerContext, effects: Sequence[Effect], before: Entity | Group | None, after: Entity | Group
 ) -> None:
-    """Like `authorize`, with the request's parameters. A rename is checked under the old and the new name."""
+    """Check a write and its parameters against the policy rules on the entity's or group's by-ID and by-name paths.
+
+    A rename is checked under the old and the new name.
+    """
     parameters = _parameters(ctx)
     if before is None or before.name == after.name:
         parameters.pop("name", None)  # it only identifies the object

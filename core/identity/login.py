@@ -71,7 +71,10 @@ async def entity_of_login(
 
 
 async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login) -> Login:
-    """Apply `Login.case_insensitive`. The stored alias is not renamed, because policy templates may depend on it."""
+    """For a case-insensitive auth method, return the login with its alias name spelled as it is already stored.
+
+    The stored alias is not renamed, because policy templates may depend on it.
+    """
     spellings = await Directory(view).spellings_of_alias(mount_accessor, login.alias) if login.case_insensitive else ()
     if not spellings:
         return login

@@ -19,15 +19,18 @@ from holdfast.storage.transaction import Transaction
 
 
 def provisional_prefix(scope: Scope) -> str:
-    """Return the path of a namespace's local identity store."""
+    """Return the storage prefix of the entities that a secondary creates locally while its primary is unreachable."""
     return scope.local(IDENTITY_NAME)
 
 
 async def is_unknown(
     txn: Transaction, scope: Scope, accessor: str, names: Sequence[str], groups: Sequence[str]
 ) -> bool:
-    """Return whether a login may get a provisional entity: the shared store has no entity for any of its names and no
-    group for any of its groups, so there is no restriction to bypass."""
+    """Return whether a secondary may create a local entity for a login while its primary is unreachable.
+
+    It may if the replicated identity store has no entity for any of the login's names and no group for any of its
+    groups, so there is no restriction to bypass.
+    """
     if await txn.feature_level() < FeatureLevel.V0_3:  # older nodes would reject the token
         return False
     shared = Directory(txn.view(identity_prefix(scope)))
@@ -41,8 +44,10 @@ async def is_unknown(
 
 
 async def publish(txn: Transaction, scope: Scope, *, limit: int) -> None:
-    """Move up to `limit` provisional entities to the shared store. If an alias has another entity by now, merge into
-    that entity, whose restrictions then apply."""
+    """Move up to `limit` entities that a secondary created during a primary outage to the replicated identity store.
+
+    If an alias has another entity by now, merge into that entity, whose restrictions then apply.
+    """
     view = txn.view(provisional_prefix(scope))
     local, shared = Directory(view), Directory(txn.view(identity_prefix(scope)))
     for entity_id in await view.list("entity", limit=limit):

@@ -17,7 +17,10 @@ GROUPS_OF_ENTITY_MAX = 1000
 """The maximum number of groups of which an entity is a direct member."""
 
 GROUPS_OF_ENTITY_MAX_AT_LEVEL_1 = 64
-"""0.2.0 rejects every change to the groups of an entity that has more, so a login could not leave one."""
+"""The limit on an entity's direct groups while the cluster may contain 0.2.0 nodes.
+
+That release rejects every change to the groups of an entity that has more, so a login could not leave a group.
+"""
 
 ANCESTORS_MAX = 32
 """The maximum number of ancestors of a group."""

@@ -1,4 +1,7 @@
-"""The effects of `sys/leases`, and of Vault's legacy paths such as `sys/revoke`."""
+"""Declares which lease paths do the same thing, so that a policy restriction on one also covers the others.
+
+This includes `sys/leases` and Vault's legacy paths such as `sys/revoke`.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,10 @@ _AS_PARAMETER = {"lease": "lease_id"}
 
 
 def _by_id(verb: str) -> Effect:
-    """Describe the effect on a lease whose ID is in the path. On the path without an ID, the handler checks it."""
+    """Declare, for policy checks, the operation on a lease whose ID is in the path.
+
+    On the path without an ID, the handler makes the check.
+    """
     return Effect(
         f"lease.{verb}", f"update {verb}/{{lease...}}", (Via(f"update {verb}", Check.NOT_EXCLUDED, in_handler=True),)
     )
@@ -38,13 +44,13 @@ EFFECTS = (
 
 
 def legacy_effects(verb: str) -> Sequence[Effect]:
-    """Return the effects of `sys/renew` or `sys/revoke`."""
+    """Map `sys/renew` or `sys/revoke` to the equivalent `sys/leases` paths, whose policy restrictions also apply."""
     routes = (Via("update "), Via("update {lease...}", Check.NOT_EXCLUDED, renamed=_AS_PARAMETER))
     return _legacy_by_id(verb), Effect(f"lease.{verb}", f"update /sys/leases/{verb}", routes)
 
 
 def legacy_prefix_effects(name: str) -> Sequence[Effect]:
-    """Return the effects of `sys/revoke-prefix` or `sys/revoke-force`."""
+    """Map `sys/revoke-prefix` or `sys/revoke-force` to the `sys/leases` equivalent, whose restrictions also apply."""
     checks = {"revoke-prefix": Check.NOT_EXCLUDED, name: Check.UNRESTRICTED}
     return [
         Effect(

@@ -25,7 +25,10 @@ CHILDREN, RECORDS, TOKENS = 40, 100, 20
 """Per-step limits: child tokens, cubbyhole records, and revoked tokens that have neither."""
 
 ROOM_BYTES = MAX_BATCH_BYTES // 4
-"""A step that has written this much starts no further token, so that the largest possible token still fits."""
+"""The bytes after which a cleanup transaction takes on no further revoked token.
+
+This leaves room for the largest possible token's cleanup.
+"""
 
 SCOPES = 100
 """The maximum number of namespaces that one step examines."""

@@ -42,7 +42,7 @@ class LeaseHooks:
         self._random_bytes = random_bytes
 
     def in_view(self, entry: LeaseEntry) -> bool:
-        """Return whether the engine's revocation touches only its storage view (see RevokesLeases)."""
+        """Return whether the engine revokes a lease by changing only its own storage, not an external system."""
         engine = self._engines.get(entry.mount_type)
         if engine is None:
             return False

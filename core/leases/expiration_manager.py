@@ -122,7 +122,7 @@ class ExpirationManager:
         self._search_at_s = 0.0
         self._any, self._count, self._counted_s = False, 0, -COUNT_S
         self._found = False
-        """Whether the last pass over all mounts, or the steps before it, found any work."""
+        """Whether the last scan of all mounts, or the steps before it, found any lease to expire or revoke."""
         self._marked, self._write_s = 0, 0.0
         self._at: tuple[int, int | None, int] | None = None
         self._done = False
@@ -138,7 +138,7 @@ class ExpirationManager:
         await self.settle()
 
     async def turn(self) -> float:
-        """Run one LeaderLoop step and return the pause to pass to `rest`."""
+        """Run one step of the leader's lease expiration loop, and return the pause to pass to `rest`."""
         self._wake.clear()  # a revocation that finishes from now on triggers another step
         self._marked = 0
         return BUSY_S if await self.step() else TICK_S
@@ -168,8 +168,9 @@ class ExpirationManager:
         return more
 
     def _work_marker(self) -> tuple[int, int | None, int]:
-        """Return a value that changes only with a write, a new term or a new time slot, the events that
-        can add work."""
+        """Return a value that changes only when new lease work can appear: on a write, a new Raft term or a new expiry
+        slot.
+        """
         return self._term, self._consensus.settled(()), int(self._runtime.now().timestamp()) // SLOT_S
 
     async def settle(self) -> None:

@@ -29,7 +29,7 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 
 ROOM_BYTES = MAX_BATCH_BYTES // 2
-"""A transaction that has written this much takes no further lease."""
+"""The bytes after which a revocation transaction takes on no further lease."""
 
 PROPOSE_S = 10.0
 """The timeout of the leader's own writes, in seconds."""
@@ -228,7 +228,10 @@ class Revoker:
 
 
 def finish_revocation(view: StorageView, entry: LeaseEntry, now: datetime) -> None:
-    """Delete a revoked lease. If its side effect may still take effect, schedule a second revocation for after that."""
+    """Delete a revoked lease, or schedule a second revocation if its credential may still be created late.
+
+    That can happen when the call that creates the credential in the external system was never confirmed.
+    """
     if entry.acting_until is None or now >= entry.acting_until:
         store.remove(view, entry)
     else:

@@ -45,7 +45,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def generation(view: StorageView) -> int:
-    """Return the generation of newly issued leases."""
+    """Return the counter that is stored in new leases, so that earlier bulk revocation jobs leave them alone."""
     return int(await view.get("generation") or b"0")
 
 

@@ -30,7 +30,10 @@ from holdfast.storage.transaction import Transaction
 LEASES_PREFIX = "local/lease"
 
 _NUMBERS_MAX = 10_000
-"""The maximum number of keys at one level of the slot tree. Days are the most numerous, bounded by the maximum TTL."""
+"""The maximum number of keys at one level of the lease expiry index (day, hour, minute, slot).
+
+Days are the most numerous, bounded by the maximum TTL.
+"""
 
 _PAGE = 25
 """The number of keys decrypted between pauses."""
@@ -77,7 +80,7 @@ def mark_for_revocation(view: StorageView, entry: LeaseEntry, now: datetime, *, 
 
 
 async def due(view: StorageView, now: datetime, *, limit: int) -> list[tuple[str, datetime]]:
-    """Return the IDs and slot times of up to `limit` active leases whose slot has ended, oldest first."""
+    """Return the IDs and index times of up to `limit` active leases that are due for an expiry check, oldest first."""
     return await _scan_slots(view, "due", now - timedelta(seconds=SLOT_S), limit)
 
 
@@ -128,7 +131,7 @@ async def _scan_slots(
 
 
 async def _slots(view: StorageView, tree: str, latest: datetime | None) -> AsyncIterator[str]:
-    """Yield the non-empty slots that begin at or before `latest`, or all of them, in time order."""
+    """Yield the non-empty five-second slots of a lease time index in order: all, or those that begin by `latest`."""
     for day in await _numbers(view, tree):
         if latest is not None and slot_start(day) > latest:
             return

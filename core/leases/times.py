@@ -20,7 +20,7 @@ _BACK_OFF_S_MAX = 600
 
 
 def slot(moment: datetime) -> str:
-    """Return the path of the slot that contains a time."""
+    """Return the lease index path (day/hour/minute/slot) of the five-second slot that contains a time."""
     seconds = int(moment.timestamp())
     day, second = divmod(seconds, 86_400)
     return f"{day}/{second // 3600}/{second // 60 % 60}/{second % 60 // SLOT_S}"
@@ -63,5 +63,5 @@ def retry_at(now: datetime, tries: int, share: float) -> datetime:
 
 
 def next_slot(moment: datetime) -> datetime:
-    """Round a time up to the start of a slot."""
+    """Round a time up to the start of a five-second slot of the lease expiry index."""
     return datetime.fromtimestamp(-(-moment.timestamp() // SLOT_S) * SLOT_S, UTC)

@@ -53,7 +53,10 @@ MOUNTS_MAX = 10_000
 """The maximum number of secrets engines and auth methods in a namespace."""
 
 MOUNTS_MAX_AT_LEVEL_1 = 1000
-"""0.2.0 stores three times as many bytes for each mount, and could not rewrite a much larger table."""
+"""The limit on mounts per namespace while the cluster may contain 0.2.0 nodes.
+
+That release stores three times as many bytes for each mount, and could not rewrite a much larger table.
+"""
 
 RESERVED = ("sys", "auth", "audit", "cubbyhole", "identity")
 """First path segments that a secrets engine cannot use."""

@@ -113,7 +113,7 @@ class Route(msgspec.Struct, frozen=True):
 
     @property
     def endpoint(self) -> Endpoint:
-        """The key under which the path's undeclared parameters are classified."""
+        """The key that identifies this API path in the table of Vault parameters that Holdfast ignores or rejects."""
         return _endpoint(self.mount, self.mount_path, self.path_spec)
 
     def __repr__(self) -> str:
@@ -122,7 +122,7 @@ class Route(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class DeclaredAction:
-    """A routed action.
+    """A request that was routed to a node operation, such as sealing, which runs outside a transaction.
 
     members: its declared parameters.
     fields: the captures of its path.
@@ -199,7 +199,7 @@ class Router:
         return not request.operation.writes or not self._read_only_segments.isdisjoint(request.path.split("/"))
 
     def action(self, request: Request) -> DeclaredAction | None:
-        """Return the requested action, or None for any other request, including a malformed one."""
+        """Return the node operation (such as sealing) that is requested; None for any other or malformed request."""
         if not request.path.startswith("sys/"):
             return None
         try:
@@ -244,9 +244,9 @@ class Router:
         return () if engine is None else [pattern for pattern, _ in self._patterns(engine, mount.options)]
 
     def same_for_siblings(self, route: Route) -> bool:
-        """Return whether all sibling paths match the same declaration, with the last segment ending the last capture.
+        """Return whether all paths that differ from this one only in the last segment route to the same handler.
 
-        Not valid for lists.
+        The last segment must also end the pattern's last path parameter. Not valid for lists.
         """
         if route.mount is None:
             return False

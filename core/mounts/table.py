@@ -26,7 +26,7 @@ MOUNTS_NAME = "mounts"
 """The name of the table's record below `Scope.shared()`."""
 
 TABLE_BYTES_MAX = 1792 * 1024
-"""The size up to which a mount table or the namespace table may grow. The rest of a batch is for its other writes."""
+"""The maximum encoded size of a mount table or the namespace table. It leaves room for other writes in a Raft entry."""
 
 NO_ROUTE = {"missing": "route"}
 """The details that distinguish a NotFound for an unknown route from one for missing data."""

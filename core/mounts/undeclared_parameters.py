@@ -55,7 +55,10 @@ def declared_only(
 
 
 def requests_nothing(entry: Rejected, value: object) -> bool:
-    """Return whether a rejected parameter's value is empty or accepted, in any spelling that Vault's clients use."""
+    """Return whether an unsupported Vault parameter can be ignored because its value is empty or a known no-op.
+
+    Every spelling that Vault's clients use is recognized.
+    """
     if not value:
         return True
     if isinstance(value, str | list) and len(value) > _VALUE_SIZE_MAX:

@@ -222,7 +222,10 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("hybrid_key_type_ec hybrid_key_type_pqc", "hybrid keys are not available"),
     ),
 }
-"""The entries of each mount type. An auth method's type has the prefix "auth/"."""
+"""For each mount type, the unimplemented Vault parameters and whether they are ignored or rejected.
+
+An auth method's type has the prefix "auth/".
+"""
 
 
 def classify(mount: str, pattern: str, name: str) -> Classification | None:

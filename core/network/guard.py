@@ -34,7 +34,11 @@ NETWORK_DENIAL = (
 )
 
 RefusalListener = Callable[[str, str, str], None]
-"""Called with the rule's name, its namespace ID, and "enforced", "staged" or "open" (break-glass)."""
+"""Called when a network rule denies or would deny a request.
+
+The arguments are the rule's name, its namespace ID, and "enforced", "staged" (report-only) or "open" (suspended by
+break-glass access).
+"""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -75,7 +79,7 @@ class NetworkGuard:
 
     @property
     def open_until(self) -> float:
-        """The Unix time at which break-glass access ends, as far as this node knows; 0 if it is not active."""
+        """The Unix time at which the emergency suspension of network rules ends, as this node knows it; 0 if none."""
         self._track_break_glass(self._open, self._runtime.now())
         return 0.0 if self._open is None else float(self._open.until)
 

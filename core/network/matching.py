@@ -42,7 +42,7 @@ async def find_problem(
 
 
 def _can_begin(pattern: Pattern, segments: Sequence[str], partial: str) -> bool:
-    """Return whether a pattern's path can begin with whole segments, followed by the beginning of another."""
+    """Return whether a route pattern can match a path that starts with some whole segments and then a partial one."""
     if any(literal not in (None, segment) for literal, segment in zip(pattern.segments, segments, strict=False)):
         return False
     if len(segments) >= len(pattern.segments):
@@ -52,7 +52,7 @@ def _can_begin(pattern: Pattern, segments: Sequence[str], partial: str) -> bool:
 
 
 def _can_name_object(patterns: Sequence[Pattern], segments: Sequence[str], partial: str) -> bool:
-    """Return whether the segments can be a capture of one of the patterns (see `EffectGuard.object_paths`)."""
+    """Return whether path segments could be an object's name, such as a secret's, in one of the route patterns."""
     if segments and any(pattern.segments[:1] == (segments[0],) for pattern in patterns):
         return False
     is_one_segment = len(segments) + bool(partial) == 1

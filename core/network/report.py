@@ -1,4 +1,4 @@
-"""One node's counts of actual and staged denials, per rule and in bounded memory."""
+"""One node's counts of the requests that network rules denied or would deny, per rule and in bounded memory."""
 
 from __future__ import annotations
 
@@ -30,8 +30,10 @@ class _Entry:
 
 
 class Report:
-    """The denial report. It resets when the node stops or is sealed, and a rule's entry resets when its staged list
-    changes.
+    """This node's counts of the requests that each network rule denied or would deny.
+
+    The counts reset when the node stops or is sealed. A rule's count also resets when its staged (report-only) CIDR
+    list changes.
     """
 
     def __init__(self) -> None:

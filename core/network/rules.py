@@ -62,7 +62,7 @@ class NetworkRules(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class List(NamedTuple):
-    """A rule's parsed CIDR list. staged: the original strings, if it is a staged list."""
+    """A network rule's parsed CIDR list. staged: the original strings, if the list is report-only and not enforced."""
 
     path: str
     networks: tuple[Network, ...]
@@ -116,7 +116,7 @@ class Compiled:
     def find_denying_rule(
         self, path: str, address: Address | None, *, unless_covers: str | None = None
     ) -> tuple[str, tuple[str, ...]] | None:
-        """Return the name and staged list of the rule that would deny the access if all staged lists were enforced."""
+        """Return the name and CIDR list of the rule that would deny access if all report-only lists were enforced."""
         matched = _denying(self._proposed, path, address, unless_covers) if self._staging else None
         return None if matched is None or matched[1].staged is None else (matched[0], matched[1].staged)
 

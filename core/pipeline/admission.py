@@ -52,7 +52,7 @@ _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
 
 _SESSION_BYTES = 2500
-"""The approximate size of a session with a small entity, without the token's entry."""
+"""The approximate size of the data cached per token with a small entity, excluding the token's own entry."""
 
 
 class Admission:
@@ -108,7 +108,10 @@ class Admission:
         return token
 
     async def _session(self, call: Call, txn: Transaction) -> Session:
-        """Return the session of the request's token, expired or not. Raises the same errors as `identify`."""
+        """Return the request's token with its identity and derived data, even if the token has expired.
+
+        Raises the same errors as `identify`.
+        """
         try:
             if isinstance(call.settled, PendingRequest):  # the request's token is not the requester's
                 return await self._begin_session(txn, await self.recognize(call, txn))
@@ -187,7 +190,7 @@ class Admission:
         return decision
 
     async def _check_policies(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
-        """Like `permit`, but return a denial that MFA or approval can resolve instead of raising (see `guarded`)."""
+        """Check the token's policies. Raise PermissionDenied, but return a denial that MFA or approval can resolve."""
         decision = await self._policy.decide(txn, token, access)
         if not decision.allowed and decision.reason not in RESOLVABLE:
             raise PermissionDenied(
@@ -202,8 +205,9 @@ class Admission:
         return admitted or await self.route(call, txn, await self.identify(call, txn))
 
     async def admit_cached_write(self, call: Call, txn: Transaction) -> Admitted | None:
-        """Like `admit_cached`, for a request that may write. Also return None if a create became an update, or vice
-        versa.
+        """Authorize a request that may write, using a cached authorization decision.
+
+        Return None on a cache miss, or if a create has since become an update, or vice versa.
         """
         access = call.request.operation
         for operation in _PUTS if access in _PUTS else (access,):
@@ -351,7 +355,7 @@ class Admission:
         return admitted
 
     def admit_cached(self, call: Call, txn: Transaction) -> Admitted | None:
-        """Admit a read from the decision cache, without `identify` and `route`. Return None on a cache miss.
+        """Authorize and route a read from a cached authorization decision. Return None on a cache miss.
 
         Raises InvalidArgument for parameters that the operation does not accept.
         """

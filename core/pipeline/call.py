@@ -1,4 +1,4 @@
-"""The state of a request in flight, the result of its admission, and the limits of the request path."""
+"""The state of a request in flight, its authorization result, and the limits of the request path."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ class Call:
         self.caught_up = False
         """Whether this performance secondary has caught up with its primary since the request arrived."""
         self.use_claim = b""
-        """The pending use that this call stored in its token; empty if it stored none."""
+        """The marker with which this request reserved one use of its limited-use token; empty if it reserved none."""
         self.noted = False
         self.guarded = False
         self.begun: Transaction | None = None
@@ -192,7 +192,7 @@ class Call:
         return self._memo
 
     def recorder(self, barrier: Barrier) -> Recorder | None:
-        """Return the recorder for the request id, or None if there is no id."""
+        """Return the object that encodes this request's idempotency record, or None if the request has no id."""
         request = self.request
         return None if request.request_id is None else Recorder(barrier, request.request_id, fingerprint(request))
 

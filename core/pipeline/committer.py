@@ -36,7 +36,7 @@ Step = Callable[[Call, Transaction], Awaitable[T]]
 
 
 class Reevaluate(Exception):
-    """Raised by a step of `Committer.commit` that has changed the state it depends on: it runs again."""
+    """Raised by a write's evaluation after it has changed state that it depends on, so that it is evaluated again."""
 
 
 class _Contended(NamedTuple):

@@ -20,7 +20,9 @@ class RecordQueues:
         self._holders: dict[Call, bytes] = {}
 
     def contended_key(self, call: Call, batch: Batch) -> bytes | None:
-        """Return a key that the request must queue for before it proposes `batch`, or None."""
+        """Return a storage key that `batch` writes and other requests are queued for, so this one must queue too; or
+        None.
+        """
         if not self._locks or call in self._holders:
             return None
         return next((key for key in batch.written if key.hex() in self._locks), None)

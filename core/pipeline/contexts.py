@@ -96,7 +96,7 @@ class Contexts:
         compute: Compute | None = None,
         call: Call | None = None,
     ) -> HandlerContext:
-        """Build a handler context from a cached decision."""
+        """Build a handler's context for a request whose authorization and routing came from the cache."""
         token, route, context = cached.admitted.known, cached.admitted.route, cached.admitted.context
         scope = cached.namespace_path.scope
         routed = RoutedRequest(request, scope, route, token, txn, call)

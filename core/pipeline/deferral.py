@@ -1,4 +1,7 @@
-"""Lets a request succeed without the primary if it only adds records to its engine's `deferrable_folder`."""
+"""Lets a request on a performance secondary succeed while the primary is unreachable.
+
+This applies if the request only adds records to the storage folder that its engine declares as `deferrable_folder`.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ class Deferral:
         self._barrier = barrier
 
     async def defer(self, call: Call, txn: Transaction, admitted: Admitted) -> None:
-        """Replace a request's shared writes with one local record, if all of them can be deferred."""
+        """Replace a request's replicated writes with one local record to send to the primary later, if all can wait."""
         mount, context = admitted.route.mount, admitted.context
         if mount is None or mount.local or call.intent is not None or not self._folders.get(mount.type):
             return

@@ -1,4 +1,7 @@
-"""Checks a request's effects against the policies and network rules of their canonical routes (`plugin/effects.py`)."""
+"""Keeps a request from bypassing a policy or network rule by using another API path that does the same thing.
+
+Each such operation (an effect) has one canonical path, whose rules are checked too. See `plugin/effects.py`.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,7 @@ class RoutedRequest(NamedTuple):
 
 
 class EffectGuard:
-    """Applies the restrictions on an effect's canonical route to requests on its other routes."""
+    """Applies the restrictions on an operation's main API path to requests that do the same thing by another path."""
 
     def __init__(self, router: Router, policy: Policy, network: NetworkGuard, runtime: Runtime) -> None:
         self._router = router
@@ -57,7 +60,9 @@ class EffectGuard:
         self._runtime = runtime
 
     async def check_declared(self, routed: RoutedRequest, operation: Operation, own: Decision) -> list[Decision] | None:
-        """Check the effects that follow from a request's path, before its handler runs. Raises PermissionDenied.
+        """Check a request against the rules of other API paths that do the same thing. Raises PermissionDenied.
+
+        This runs before the handler, and covers the effects that follow from the request's path alone.
 
         own: the decision for the request's own path. Returns the decisions of the rules that apply in addition, which
         may still require MFA or approval, or None if the request has no effect of another route.
@@ -82,7 +87,10 @@ class EffectGuard:
         return decisions
 
     async def denial(self, routed: RoutedRequest, effect: EffectRequest, *, audit: bool) -> str:
-        """Return why an effect that a handler reports is denied, or "". Implements `HandlerContext.check_effect`."""
+        """Return why the caller may not perform an additional operation that a handler reports, or "" if it may.
+
+        Implements `HandlerContext.check_effect`.
+        """
         route, request = routed.route, routed.request
         path = effect.full_path(route.mount_path)
         if audit and routed.call is not None and path != route.mount_path + route.path:
@@ -117,7 +125,10 @@ class EffectGuard:
     async def _decide(
         self, routed: RoutedRequest, effect: EffectRequest, own: Decision, *, settled: bool
     ) -> Decision | None:
-        """Return the decision of the rule for the canonical route, or None if that rule does not apply."""
+        """Return the policy decision for the main API path of an operation that was requested by another path.
+
+        Return None if the rule for the main path does not apply.
+        """
         in_namespace = _in_namespace(routed)
         path = effect.full_path(routed.route.mount_path)
         found = await self._find(in_namespace, path, effect.operation) if effect.parameters or effect.implied else None

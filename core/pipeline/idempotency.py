@@ -105,7 +105,10 @@ def fingerprint(request: Request) -> bytes:
 
 
 class Recorder:
-    """Encodes and decodes the record of one request id. print_: the fingerprint of the current request."""
+    """Encodes and decodes the stored response that makes retries with one request id idempotent.
+
+    print_: the fingerprint of the current request.
+    """
 
     def __init__(self, barrier: Barrier, request_id: RequestId, print_: bytes) -> None:
         self.key = barrier.request_key(request_id.client + request_id.sequence.to_bytes(8, "big"))
@@ -121,7 +124,7 @@ class Recorder:
         return RequestRecord(key=self.key, response=self._barrier.encrypt(self._associated, plain))
 
     def fit(self, batch: Batch) -> Batch:
-        """Return the batch, without the response in its record if that alone makes the batch too large."""
+        """Return the write batch, dropping the response saved for retries if that alone makes the batch too large."""
         if batch.request is None or len(batch.request.response) < _SMALL_RECORD_BYTES:
             return batch
         if len(msgspec.msgpack.encode(batch)) <= MAX_BATCH_BYTES:

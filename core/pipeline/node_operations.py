@@ -69,7 +69,10 @@ T = TypeVar("T")
 
 
 class ApprovalRequired(FailedPrecondition):
-    """An action or stream requires approval. answer: the response with the wrapping token, if it can be returned."""
+    """A node operation or a stream needs control group approval first.
+
+    answer: the response with the wrapping token, if it can be returned.
+    """
 
     def __init__(self, response: Response) -> None:
         super().__init__(
@@ -80,7 +83,7 @@ class ApprovalRequired(FailedPrecondition):
 
 
 class ActionRunner:
-    """Authorizes, deduplicates, runs and audits actions.
+    """Authorizes, deduplicates, runs and audits actions: node operations, such as sealing, outside a transaction.
 
     accept: validates a request and creates its call.
     write: serves a call on the leader.
@@ -175,13 +178,15 @@ class ActionRunner:
         return self._begun.get(_key(request))
 
     async def repeated(self, call: Call, begun: asyncio.Task[Response]) -> Response:
-        """Return the response of an approved action to a retry, provided that its token is still valid."""
+        """Return the saved response of an approved node operation to a retry, if its token is still valid."""
         await self._committer.up_to_date(call, self._admission.identify)
         return await asyncio.shield(begun)
 
     async def resume(self, request: Request, response: Response) -> Response:
-        """Run an approved action that `request` has unwrapped, on the leader or on the node that received
-        the request."""
+        """Run a node operation that a control group approved and `request` has unwrapped.
+
+        It runs on the leader or on the node that received the request.
+        """
         waiting = decode_pending_request(response.granted)
         approved = waiting.request(request)
         declared = self._admission.router.action(approved)
@@ -192,7 +197,7 @@ class ActionRunner:
         return await (work if request.request_id is None else asyncio.shield(self._begin(request, work)))
 
     def _begin(self, request: Request, work: Coroutine[Any, Any, Response]) -> asyncio.Task[Response]:
-        """Start an action as a task that outlives its caller, and cache its response for retries."""
+        """Start a node operation as a task that outlives its caller, and cache its response for retries."""
         key = _key(request)
         if len(self._begun) >= BEGUN_MAX:
             work.close()

@@ -96,7 +96,9 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
 
 
 def add_lenient_fields(call: Call, response: Response) -> Response:
-    """Add the mount type and the warning about ignored parameters to the response of a lenient request.
+    """Add the mount type and any warning about ignored parameters to a response, as Vault's clients expect.
+
+    This applies to lenient requests, which ignore unknown parameters instead of rejecting them.
 
     A response from another node already has both.
     """

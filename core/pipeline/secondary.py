@@ -1,4 +1,4 @@
-"""Makes a write on a performance secondary mean what it means on the primary.
+"""Gives a write on a performance secondary the same result that it would have on the primary.
 
 The primary validates a write that changes shared records. This module covers the rest: a write that changes nothing in
 a stale copy, a rejection that rests on a stale copy, and the use count of a token, which only this cluster stores.
@@ -56,7 +56,7 @@ class Primary(Protocol):
 
 
 class SecondaryWrites:
-    """The steps that the write path adds while `primary` is set. Each may raise Reevaluate."""
+    """The extra steps of a write on a performance secondary. Each may raise Reevaluate to restart the evaluation."""
 
     def __init__(self, admission: Admission, committer: Committer, *, runtime: Runtime, limits: Limits) -> None:
         self._admission = admission
@@ -83,7 +83,7 @@ class SecondaryWrites:
             await self._catch_up(call)
 
     async def confirm_missing_route(self, call: Call, error: NotFound) -> None:
-        """Catch up with the primary before rejecting a write to a mount or namespace that the copy lacks."""
+        """Catch up with the primary before rejecting a write to a mount or namespace that this secondary lacks."""
         if error is call.found and call.request.operation.writes and not (call.open or call.caught_up):
             await self._catch_up(call)
 
@@ -96,8 +96,10 @@ class SecondaryWrites:
 
     @contextlib.asynccontextmanager
     async def token_turn(self, call: Call, accessor: str) -> AsyncIterator[None]:
-        """Run the requests of one limited-use token in turn, so that a pending use of another request is never still
-        in flight. Release this request's pending use if the primary certainly did not commit."""
+        """Serialize the requests of one limited-use token, so that no other request's reserved use is still in flight.
+
+        Release this request's reserved use if the primary certainly did not commit its write.
+        """
         async with self._token_locks.hold(accessor):
             try:
                 yield
@@ -107,7 +109,7 @@ class SecondaryWrites:
                 raise
 
     async def claim_use(self, call: Call, txn: Transaction, known: AuthenticatedToken) -> None:
-        """Store a pending use in the token before the primary commits anything for it."""
+        """Reserve one use of a limited-use token in its local record, before the primary commits the write."""
         if not writes_shared(txn) or _owns_pending_use(call, known):
             return
         await call.trail.decision()  # nothing is proposed before the request is audited
@@ -145,7 +147,7 @@ def check_use_left(call: Call, known: AuthenticatedToken) -> None:
 
 
 async def count_use(call: Call, txn: Transaction, known: AuthenticatedToken) -> None:
-    """Count this request's use of a token, and the pending use that an earlier request left."""
+    """Count this request's use of a limited-use token, and any uncounted use that an earlier request reserved."""
     view = txn.view(tokens.tokens_prefix(known.scope))
     if _has_abandoned_use(call, known):
         await tokens.use(view, known)
@@ -179,8 +181,10 @@ def _needs_confirmation(call: Call, admitted: Admitted) -> bool:
 
 
 def _acknowledges(admitted: Admitted, response: Response) -> bool:
-    """Return whether a response says that shared data is now as requested. A credential, a signature or a lookup does
-    not: it is computed from the copy, like a read."""
+    """Return whether a response tells the client that replicated data is now as requested.
+
+    A credential, a signature or a lookup does not: it is computed from this secondary's copy of the data, like a read.
+    """
     if response.refusal or response.login or response.auth or response.lease or response.act:
         return False
     if admitted.context.operation is not Operation.UPDATE or (response.data is None and response.raw is None):

@@ -58,9 +58,7 @@ class SideEffectRunner:
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}
 
     def intended(self, act: Act, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
-        """Return the intent for a side effect and its lease. Raises FailedPrecondition for a system mount,
-        Overloaded and Unavailable.
-        """
+        """Return the description of a pending change to an external system and of its lease."""
         mount = admitted.route.mount
         if mount is None:
             raise FailedPrecondition("only mounted engines can have external side effects")

@@ -169,7 +169,10 @@ class WritePath:
                 self._count_login_attempt(call)
 
     async def _first_admission(self, call: Call) -> tuple[Transaction, tuple[Admitted, str]]:
-        """Run `_admit`. On a performance secondary, run it again if the request's mount may not have arrived yet."""
+        """Authenticate, route and authorize a write.
+
+        On a performance secondary, do so again if the request's mount may not have been replicated yet.
+        """
         first_txn, call.begun = call.begun, None
         try:
             return await self._committer.evaluate_optimistically(call, self._admit, first_txn)
@@ -181,7 +184,7 @@ class WritePath:
             raise
 
     async def _admit(self, call: Call, txn: Transaction) -> tuple[Admitted, str]:
-        """Admit a request. Also return the key of the lock that it needs, or "" for none."""
+        """Authenticate, route and authorize a request. Also return the key of the lock it needs, or "" for none."""
         admitted = await self._admission.admit(call, txn)
         route, in_turn = admitted.route, admitted.route.spec.in_turn
         if isinstance(in_turn, bool):
@@ -270,7 +273,10 @@ class WritePath:
 
 
 def refusal_error(response: Response) -> HoldfastError:
-    """Return the error of a response whose writes were committed: access is denied, unless it has a failure status."""
+    """Return the error for a request that the handler rejected but whose writes were still committed.
+
+    The error denies access, unless the response has a failure status.
+    """
     return FailedPrecondition(response.refusal) if response.status else PermissionDenied(response.refusal)
 
 

@@ -206,7 +206,9 @@ class HandlerContext(msgspec.Struct, frozen=True):
         implied: Mapping[str, Any] | None = None,
         advice: str = "",
     ) -> None:
-        """Raise PermissionDenied unless the caller may have an effect that the operation declares.
+        """Raise PermissionDenied unless the caller's policies allow an effect that this operation declares.
+
+        An effect is something done to an object that another API path, its canonical route, also does.
 
         captures: name the object; by default, those of the request.
         operation: CREATE if the object does not exist yet; by default, the operation of the canonical route.
@@ -227,8 +229,9 @@ class HandlerContext(msgspec.Struct, frozen=True):
             )
 
     async def permits(self, effect: Effect, captures: Mapping[str, str], check: Check | None = None) -> bool:
-        """Return whether `authorize` would succeed, without auditing the effect. For filtering results.
+        """Return whether the caller's policies allow one of this operation's declared effects, without auditing it.
 
+        This is the non-raising form of `authorize`, for filtering results.
         check: replaces the check that the operation declares.
         """
         request = EffectRequest(effect, effect.operation, check or self._check_of(effect), captures)

@@ -219,7 +219,7 @@ class HasVariants(Protocol):
 
 
 def act(run: Run, help: str, fields: Mapping[str, Field] | None = None, **how: Any) -> OperationSpec:  # noqa: A002
-    """Declare an operation that is an action. how: the other fields of Action."""
+    """Declare an operation that runs once outside any transaction, such as sealing. how: the other fields of Action."""
     return OperationSpec(_in_a_transaction, help, fields or {}, action=Action(run, **how))
 
 

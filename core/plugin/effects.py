@@ -22,20 +22,24 @@ if TYPE_CHECKING:
 
 
 class Check(enum.Enum):
-    """What the caller's policies must say about the canonical route, for a request on another route."""
+    """How a request by an alternative API path is checked against the policies for the operation's main path."""
 
     UNRESTRICTED = enum.auto()
-    """No rule restricts the canonical route. A grant is not needed."""
+    """The request is allowed unless a policy rule restricts the operation's main API path. No grant there is needed."""
     GRANTED = enum.auto()
-    """A rule grants the canonical route too."""
+    """The request is allowed only if a policy rule also grants the operation's main API path."""
     NOT_EXCLUDED = enum.auto()
-    """If the rule that grants this route also matches the canonical route, no more specific rule restricts the
-    canonical route. For routes that Vault has too, where policies that name each route separately must keep working."""
+    """The request is allowed unless the policy makes an exception for the operation's main API path.
+
+    An exception exists if the rule that grants the request also matches the main path, and a more specific rule
+    restricts that path. This is for paths that Vault has too, where policies that name each path separately must keep
+    working.
+    """
 
 
 @dataclass(frozen=True)
 class Via:
-    """A route that has an effect.
+    """An API route that performs an operation (an effect) whose policy rules are on a main, canonical route.
 
     route: the operation and the path pattern, such as "update jose/{operation}/{name}". "update" includes create.
     check: what the policies must say about the canonical route.
@@ -61,7 +65,7 @@ class Via:
 
 
 def vault_routes(*routes: str) -> tuple[Via, ...]:
-    """Describe routes that Vault offers besides the canonical route, and that policies may grant separately."""
+    """Describe Vault's alternative API paths for an operation, which policies may grant apart from its main path."""
     return tuple(Via(route, Check.NOT_EXCLUDED) for route in routes)
 
 
@@ -80,15 +84,15 @@ class Effect:
 
     @property
     def operation(self) -> Operation:
-        """The operation of the canonical route."""
+        """The request operation (such as read or update) of the effect's main API path, the one that policies name."""
         return Operation(self.route.partition(" ")[0])
 
     def path(self, captures: Mapping[str, str]) -> str:
-        """Return the canonical path for an object, relative to the mount."""
+        """Return the API path that policies name for this effect on one object, relative to the mount."""
         return self.route.partition(" ")[2].replace("...}", "}").format_map(captures)
 
     def routes(self) -> Sequence[Via]:
-        """Return every route of the mount that has the effect."""
+        """Return every API route of the mount that performs this operation, the main route and its alternatives."""
         if " /" in self.route or any(via.route == self.route for via in self.also):
             return self.also
         return (Via(self.route), *self.also)
@@ -96,7 +100,7 @@ class Effect:
 
 @dataclass(frozen=True)
 class EffectRequest:
-    """An effect on one object, as a request on the canonical route.
+    """An operation on one object, restated as a request to its main (canonical) API path for policy checks.
 
     captures: the captures of the canonical path, which name the object.
     parameters: the parameters that the canonical route would receive.
@@ -113,18 +117,18 @@ class EffectRequest:
 
     @property
     def path(self) -> str:
-        """The canonical path, relative to the mount."""
+        """The main API path of the operation on this object, which policies name. It is relative to the mount."""
         return self.effect.path(self.captures)
 
     def full_path(self, mount_path: str) -> str:
-        """Return the canonical path, relative to the namespace."""
+        """Return the main API path of the operation on this object, which policies name, relative to the namespace."""
         path = self.path
         return path[1:] if " /" in self.effect.route else mount_path + path
 
 
 @dataclass(frozen=True)
 class RouteEffect:
-    """An effect that an operation declares (`OperationSpec.effects`)."""
+    """Links a route to something that it does to an object, so that the rules on that effect's main path apply."""
 
     effect: Effect
     via: Via
@@ -152,7 +156,7 @@ class RouteEffect:
 
 
 class CheckEffect(Protocol):
-    """Checks an effect against the caller's policies and the network rules."""
+    """Checks something that a request does to an object against the policies and network rules of its main API path."""
 
     async def __call__(self, request: EffectRequest, /, *, audit: bool) -> str:
         """Return why the effect is denied, or "" if it is allowed. audit: record it in the request's audit entry."""
@@ -160,7 +164,10 @@ class CheckEffect(Protocol):
 
 
 def with_effects(paths: Iterable[PathSpec], effects: Iterable[Effect]) -> tuple[PathSpec, ...]:
-    """Return the paths with each operation's effects declared. Raises ValueError if an effect names a missing route."""
+    """Return the path declarations, with each operation annotated with what it does to objects, for policy checks.
+
+    Raises ValueError if an effect names a missing route.
+    """
     by_route: dict[str, list[RouteEffect]] = {}
     for effect in effects:
         for via in effect.routes():
@@ -181,5 +188,5 @@ def with_effects(paths: Iterable[PathSpec], effects: Iterable[Effect]) -> tuple[
 
 
 def route_name(operation: Operation, pattern: str) -> str:
-    """Return a route in the form of `Via.route`."""
+    """Return a route's name: its operation and path pattern, such as "update jose/{operation}/{name}"."""
     return f"{Operation.UPDATE if operation is Operation.CREATE else operation} {pattern}"

@@ -22,7 +22,7 @@ from holdfast.proto.errors import NotFound
 T = TypeVar("T")
 
 NAMES_MAX = 10_000
-"""The largest page of a plug-in that declares LIST."""
+"""The largest page of keys for a plug-in that declares the deprecated `LIST` paging parameters."""
 
 BATCH = 100
 """How many names are read, or processed, in one turn of the event loop."""
@@ -96,7 +96,10 @@ async def all_names(view: StorageView, folder: str) -> list[str]:
 
 
 async def sorted_names(view: StorageView, folder: str) -> Sequence[str]:
-    """Return `all_names` without copying them. A request's view has large folders cached; other views are scanned."""
+    """Return the sorted names directly below a folder, without copying the list.
+
+    A request's storage view has large folders cached; other views are scanned.
+    """
     cached = getattr(view, "sorted_names", None)
     names: Sequence[str] | None = None if cached is None else await cached(folder)
     return await _sort(scan(view, folder)) if names is None else names

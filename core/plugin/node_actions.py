@@ -32,7 +32,11 @@ class Guard(enum.Enum):
 
 @dataclass(frozen=True)
 class ActionContext:
-    """The argument of an action. request: the original request. fields, data, caller: as in HandlerContext."""
+    """The context passed to a node operation, such as sealing.
+
+    request: the original request.
+    fields, data, caller: as in HandlerContext.
+    """
 
     request: Request = field(repr=False)
     fields: Mapping[str, str] = field(repr=False)
@@ -54,7 +58,7 @@ def _never(response: Response) -> bool:  # noqa: ARG001
 
 @dataclass(frozen=True)
 class Action:
-    """The declaration of an action.
+    """Declares a node operation, such as sealing, that runs once and outside any transaction.
 
     on_leader: run it on the leader instead of on the node that received the request.
     alone: authorize it from the node's local state, so that it works without a quorum.

@@ -49,11 +49,13 @@ ACT_S = 15.0
 """The timeout of a side effect, in seconds."""
 
 CONFIRMED_S = 30
-"""The provisional TTL of a lease whose side effect is not confirmed, in seconds."""
+"""The provisional TTL of a lease until its credential is known to exist in the external system, in seconds."""
 
 LATE_S = 60
-"""The latest time after its intent at which a side effect may take effect, in seconds: ACT_S, the same again for the
-external system to drop a silent node, and a margin for clock skew.
+"""The latest time at which a change to an external system may take effect, in seconds after its intent is stored.
+
+It is the call's timeout (ACT_S), the same again for the external system to drop a silent node, and a margin for clock
+skew.
 """
 
 
@@ -81,8 +83,10 @@ class NothingDone(Exception):
 
 
 def in_order(*steps: Callable[[], object]) -> None:
-    """Run the steps of a side effect. NothingDone propagates only from the first step; later it becomes its plain
-    error.
+    """Run the steps of a change to an external system in order.
+
+    Only the first step may raise NothingDone (nothing was changed). From a later step, the error that it wraps is
+    raised instead.
     """
     for number, step in enumerate(steps):
         try:

@@ -1,4 +1,7 @@
-"""Applies the policy rule of an effect's canonical route to a request on another route (`plugin/effects.py`)."""
+"""Applies the policy rule on an operation's main API path to a request that does the same thing by another path.
+
+See `plugin/effects.py`.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,10 @@ def declared_effects(
     captures: Mapping[str, str],
     data: Mapping[str, Any],
 ) -> list[EffectRequest]:
-    """Return the effects that follow from a request's path. A case-insensitive name is checked in lower case too."""
+    """Return the operations on objects that a request's path implies, each to be checked under its main API path.
+
+    A case-insensitive name is checked in lower case too.
+    """
     effects = []
     for declared in declarations:
         if (effect := declared.request(operation, captures, data)) is not None:
@@ -41,9 +47,11 @@ async def decide_effect(
     own: Decision,
     operation: Operation,
 ) -> Decision | None:
-    """Return the decision of the rule for the canonical route, or None if that rule does not apply.
+    """Return the policy decision for the main API path of an operation that was requested by another path.
 
-    access: the query for the canonical route. own, operation: the decision and the operation of the request itself.
+    Return None if the rule for the main path does not apply.
+    access: the query for the main path.
+    own, operation: the decision and the operation of the request itself.
     """
     access = msgspec.structs.replace(access, data=effect.parameters, indirect=True)
     if effect.check is Check.GRANTED:
@@ -74,7 +82,7 @@ def describe_denial(effect: EffectRequest, detail: str) -> str:
 
 
 def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
-    """Return whether the rule for a canonical route restricts a request that another rule grants."""
+    """Return whether the rule on an operation's main API path restricts a request granted on an alternative path."""
     if decision.deciding is None or _is_among(decision.deciding, own):
         return False  # the rule also matches the request's path, where the granting rule overrides it
     is_exception = own.deciding is not None and _is_among(own.deciding, decision)

@@ -77,7 +77,7 @@ _LEGACY_EFFECTS = (
         for operation, verb in (("read", "read"), ("update", "write"), ("delete", "delete"))
     ),
 )
-"""The effects of `sys/policy`, Vault's older name for `sys/policies/acl`."""
+"""Maps `sys/policy`, Vault's older name, to `sys/policies/acl`, so that restrictions on the latter cover both."""
 
 FindPath = Callable[[MountTable, str, Operation, Scope], MatchedPath]
 

@@ -54,7 +54,10 @@ def parameter_denial(
 def implied_denial(
     implied: Mapping[str, Any], allowed: Allowed | None, denied: Allowed, fields: Mapping[str, Field]
 ) -> str:
-    """Like `parameter_denial`, for parameters that a request only implies. They count where a rule names them."""
+    """Return why a policy rule denies parameters that a request implies without sending them, or "" if it does not.
+
+    Such a parameter is checked only if the rule names it.
+    """
     for name, value in implied.items():
         is_allowed = not allowed or name not in allowed or _is_allowed(value, allowed[name], fields.get(name))
         if not is_allowed or _is_denied(name, value, denied, fields):

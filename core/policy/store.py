@@ -198,7 +198,9 @@ class StoredPolicies:
         return txn.cached(("policies", scope.uuid, names), combine)
 
     async def _render(self, txn: Transaction, scope: Scope, names: tuple[str, ...], acl: Acl, subject: Subject) -> Acl:
-        """Return `acl`, the union of the named policies, with its templates rendered for a subject."""
+        """Return the combined rules of the named policies (`acl`), with templated paths rendered for a caller's
+        identity.
+        """
         patterns = acl.fill(subject)
         if not any(patterns):
             return acl

@@ -67,14 +67,17 @@ class LeaseReservation:
 
 
 class Count(NamedTuple):
-    """A count in progress. before: the tally's `given` at its start, excluding reservations in flight."""
+    """A recount of a quota's stored leases that is in progress.
+
+    before: the number of leases that the quota had admitted when the recount began, excluding reservations in flight.
+    """
 
     tally: _Tally
     before: int
 
 
 class LeaseCounts:
-    """The tallies of all quotas, and the reservations in flight."""
+    """An in-memory upper bound on the number of leases under each quota, and the lease reservations in flight."""
 
     def __init__(self) -> None:
         self._tallies: dict[QuotaTarget, _Tally] = {}

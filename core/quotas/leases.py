@@ -103,7 +103,7 @@ class LeaseQuotas:
             return await self._count_stored(rules.place(scope, name))
 
     def forget(self) -> None:
-        """Clear the cached rules and the tallies, since the state may have been replaced."""
+        """Clear the cached quota rules and lease counts, since the stored state may have been replaced."""
         self._rules.forget()
         self._namespaces.forget()
         self._tallies.forget()

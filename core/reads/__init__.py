@@ -1,1 +1,1 @@
-"""The read tiers and their caches: cached responses, cached decisions and full evaluation."""
+"""Serves reads by the cheapest means: a cached response, a cached authorization decision, or full evaluation."""

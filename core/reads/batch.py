@@ -115,8 +115,9 @@ class ReadBatch:
         return decision, decision.audit_context_for(session, request, decision.namespace_path)
 
     async def serve_cached_decisions(self, indexes: Sequence[int]) -> None:
-        """Run the handlers of reads with cached decisions. Discard a result if the state changed meanwhile. Raises
-        Fatal.
+        """Run the handlers of the reads whose authorization is cached. Raises Fatal.
+
+        A result is discarded if the stored state changed meanwhile.
         """
         admission, now = self._admission, self._decided_at
         for index in indexes:

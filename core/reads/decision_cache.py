@@ -41,9 +41,9 @@ CacheLookup = Callable[[Hashable], Any]
 
 
 class Session:
-    """A token with its identity, and what its requests derive from both.
+    """The data cached per token: the token, its identity, and the values that its requests derive from both.
 
-    decision_key: equal for tokens that may share decisions.
+    decision_key: equal for tokens that may share authorization decisions.
     """
 
     __slots__ = ("_audit_caller", "_hasher", "decision_key", "identity_policies", "token")
@@ -67,11 +67,11 @@ class Session:
 
 
 _NO_SESSION = Session(NOBODY, None)
-"""The session of a request without a token. Its decisions are those for unauthenticated paths."""
+"""The stand-in for cached token data in a request without a token, which can use only unauthenticated paths."""
 
 
 class CachedDecision(NamedTuple):
-    """An admission decision for one token and path, without the request's parameters.
+    """A cached authorization and routing result for one token and path, without the request's parameters.
 
     operation: the effective operation.
     defaults: the parameter values of a request that sends none; None if some are required.
@@ -88,7 +88,7 @@ class CachedDecision(NamedTuple):
 
 
 class SharedDecision(NamedTuple):
-    """A CachedDecision without its token.
+    """A cached authorization and routing result that all tokens with equal policies share.
 
     for_folder: the decision covers all siblings of the route's path.
     mount: identifies the mount, its location and its settings.
@@ -143,9 +143,9 @@ class SharedDecision(NamedTuple):
 
 
 class CachedResponse(NamedTuple):
-    """A response without its stored field, which is read from the physical `key` on every hit (see StoredMember).
+    """A cached read response without its secret data, which is read from storage at `key` on every hit.
 
-    mount: the `SharedDecision.mount` that served it.
+    mount: identifies the mount that served the response, as in `SharedDecision.mount`.
     """
 
     response: Response
@@ -155,7 +155,7 @@ class CachedResponse(NamedTuple):
     ends: datetime | None
 
     def with_member(self, stored: bytes) -> Response:
-        """Return the cached response with its stored field, which is read again on every cache hit, filled in."""
+        """Return the cached response with the secret data filled in, which is read from storage on every hit."""
         assert self.response.data is not None, "a cached response has data"
         data = self.response.data.copy()  # faster than {**data, ...}
         data[self.member] = StoredJson(stored)
@@ -166,7 +166,10 @@ class CachedResponse(NamedTuple):
 
 
 class DecisionCache:
-    """The cache of sessions, decisions and responses. batch: identifies the keys that decrypt batch tokens."""
+    """Caches authenticated tokens, authorization decisions and read responses.
+
+    batch: identifies the keys that decrypt batch tokens.
+    """
 
     def __init__(self, batch: BatchTokens) -> None:
         self._batch = batch
@@ -236,8 +239,10 @@ class DecisionCache:
             return None
 
     def find_session(self, request: Request, lookup: CacheLookup, now: datetime) -> Session | None:
-        """Return the session of a request's token, if the token is valid now, from the request's address, and without
-        consuming a use."""
+        """Return the cached data of a request's token, if the token is valid now and from the request's address.
+
+        A token that would have to consume a use does not qualify.
+        """
         if not request.token:
             return _NO_SESSION
         session: Session | None = lookup(self.token_key(request.token))
@@ -256,7 +261,7 @@ class DecisionCache:
         return find_decision(request, lookup, session) is not None and lookup(_response_key(request)) is not None
 
     def token_key(self, token: str) -> Hashable:
-        """Return the key of a token's session: its hash and, for a batch token, the identity of its keyring."""
+        """Return the cache key of a token: its hash and, for a batch token, the identity of the keyring."""
         name = hashlib.sha256(token.encode(errors="surrogatepass")).digest()
         return (name, self._batch.fence) if token.startswith(BATCH_PREFIX) else name
 

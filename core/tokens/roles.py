@@ -187,7 +187,7 @@ def _validate(role: TokenRole) -> None:
 
 
 async def diagnose_roles(view: StorageView) -> AsyncIterator[Finding]:
-    """Report the token roles that a write would reject."""
+    """Report stored token roles that would fail validation if they were written now."""
     async for name, role in stored_records(view, "role", TokenRole):
         for finding in revalidate(f"roles/{name}", _validate, role):
             yield finding

@@ -1,4 +1,4 @@
-"""The interface between watches and the watched engine, and the authorization of a watch."""
+"""The interface through which a secrets engine describes its changes to watches, and a watch's authorization."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ class Visibility(enum.Enum):
 
 
 class Subject(Protocol):
-    """Describes an engine's objects. Each has a record that every change writes. Paths are relative to the mount."""
+    """Describes a secrets engine's objects to watches (change notification streams).
+
+    Each object has a storage record that every change to it writes. Paths are relative to the mount.
+    """
 
     def record(self, path: str) -> str:
         """Return the path of an object's record in the engine's view or, for a folder, the prefix of its records."""

@@ -114,12 +114,14 @@ class Watches:
         self._to_review = asyncio.Event()
         self._reviewed: Watch | None = None
         self.position_at: Callable[[int], int] = lambda revision: revision
-        """Returns the position that clients see for the current state, given its revision. Positions whose bits above
-        REVISION_BITS differ belong to different histories."""
+        """A function that converts a storage revision to the stream position that watch clients see.
+
+        Positions whose bits above REVISION_BITS differ belong to different histories and cannot be compared.
+        """
         self._revision = 0
         self._applied_to = 0
         self._known_from: int | None = None
-        """The revision since which this node's history is continuous; None until it is next needed."""
+        """The storage revision since which this node has seen every change; None until it is next needed."""
         self._tasks: list[asyncio.Task[None]] = []
         self._unsubscribe: Callable[[], None] = lambda: None
 

@@ -43,7 +43,10 @@ _ATTACHMENTS = (
     ("list_attached_user_policies", "AttachedPolicies", "PolicyArn", "detach_user_policy", "PolicyArn"),
     ("list_user_policies", "PolicyNames", "", "delete_user_policy", "PolicyName"),
 )
-"""What a user has: the list operation, its items and their key, and the delete operation and its argument."""
+"""The API calls that detach each kind of resource from an IAM user before the user is deleted.
+
+Each entry has the list operation, its items and their key, and the delete operation and its argument.
+"""
 
 T = TypeVar("T")
 

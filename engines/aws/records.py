@@ -18,7 +18,7 @@ from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 
 USERS = "users"
-"""The folder in the index of scheduled work for IAM users whose deletion must be repeated."""
+"""The name under which the periodic task's schedule lists IAM users whose deletion must be repeated."""
 
 USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_token", "session_token"
 

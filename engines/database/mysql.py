@@ -29,7 +29,7 @@ _QUOTED = (
     r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|`[^`]*`|(?:--\s|#)[^\n]*|/\*.*?\*/"""
     r"|(?i:\bBEGIN\s+NOT\s+ATOMIC\b.*\bEND\b|\bIF\b[^;]*\bTHEN\b.*\bEND\s+IF\b)"
 )
-"""Strings, comments and MariaDB's compound statements, which all may contain semicolons."""
+"""Matches SQL text in which a semicolon ends no statement: strings, comments and MariaDB's compound statements."""
 
 
 class MysqlDriver:

@@ -22,8 +22,9 @@ _LOCK_TIMEOUT_S = 1.5
 _ATTEMPTS_MAX = 5
 
 _BLOCKED_DROPS_MAX = 2
-"""The number of users in a batch that may wait for a lock in vain. The rest are retried later, so that the next batch
-is locked out without delay.
+"""How many users in one revocation batch may time out waiting for a database lock.
+
+The rest are retried later, so that the logins of the next batch's users are disabled without delay.
 """
 
 _NAME_MAX = 63

@@ -85,7 +85,7 @@ _BLOCKING_PREPARED = f"""SELECT gid, owner, database, ARRAY(
 
 
 def begin(lock_timeout_ms: int) -> str:
-    """Return the start of a transaction whose timeouts stop an unresponsive node from acting later."""
+    """Return the SQL that starts a transaction, with timeouts that stop an unresponsive node from acting later."""
     return f"""BEGIN;
 SET LOCAL statement_timeout = '{ACT_S:.0f}s';
 SET LOCAL idle_in_transaction_session_timeout = '{ACT_S:.0f}s';
@@ -105,7 +105,7 @@ async def select(connection: Any, query: str, *parameters: object) -> list[Any]:
 
 
 async def disable_logins(connection: Any, target: Target, names: Sequence[str], until: Deadline) -> Sequence[str]:
-    """Set NOLOGIN on users. Return the result of `find_enabled`."""
+    """Set NOLOGIN on users. Return those that can still log in, or none if the administrator may not alter roles."""
     for _ in range(_ROUNDS_MAX):
         await _execute(connection, names, _BECOME_MEMBER + _DISABLE_LOGIN, "COMMIT")
         names = await find_enabled(connection, names)

@@ -215,7 +215,7 @@ class Accounts(Folder[Account]):
         schedule_deletion(view, ctx.random_bytes(12).hex(), deletion, ctx.now.timestamp())
 
     def _deletion(self, ctx: HandlerContext, account: Account, *, key_only: bool) -> PendingDeletion:
-        """Return the resources of an account to delete. `cleanup.py` retains the bindings that are still in use."""
+        """Return the Google Cloud resources to delete for an account. IAM bindings still in use are spared later."""
         return PendingDeletion(
             email=account.email,
             key=fingerprint(account.private_key) if account.private_key else "",
@@ -299,20 +299,23 @@ class Accounts(Folder[Account]):
 
 
 def _without(deletion: PendingDeletion, remaining: Account | None) -> PendingDeletion:
-    """Return a deletion without the bindings of the record that remains, if that has the same service account."""
+    """Return a scheduled deletion minus the IAM bindings that the remaining account record still needs.
+
+    This applies only if that record has the same service account.
+    """
     if remaining is None or remaining.email != deletion.email:
         return deletion
     return msgspec.structs.replace(deletion, bindings=bindings.subtract(deletion.bindings, remaining.bindings))
 
 
 def _unfinished_name(ctx: HandlerContext, account: Account) -> str:
-    """Return the name of the scheduled deletion that retains a service account for a repetition of this request."""
+    """Return the name of the scheduled deletion that holds a half-created service account for this request's retry."""
     request = json.dumps([ctx.fields["name"], account.project, account.bindings])
     return f"unfinished-{hashlib.sha256(request.encode()).hexdigest()}"
 
 
 async def _resume(view: StorageView, name: str, now: float) -> str:
-    """Take over the service account that an earlier request left, and return its email address, or ""."""
+    """Reuse the service account that an unfinished earlier attempt created. Return its email address, or ""."""
     deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
     if deletion is None or deletion.writing_until < now + LATE_S:
         return ""

@@ -28,7 +28,7 @@ from holdfast.engines.gcp.records import (
 
 
 class Cleanup:
-    """The periodic task that performs a `PendingDeletion`."""
+    """The periodic task that deletes the service accounts, keys and IAM bindings scheduled for deletion."""
 
     def __init__(self, google: GoogleClient, threads: Threads) -> None:
         self._google = google
@@ -84,7 +84,10 @@ class Cleanup:
 
 
 async def _bindings_in_use(view: StorageView, deletion: PendingDeletion, now: float) -> tuple[str, str]:
-    """Return the bindings of the deletion's service account in stored static accounts, and in unfinished writes."""
+    """Return the IAM bindings that must survive a cleanup of a service account.
+
+    These are the bindings that stored static accounts, or writes still in progress, give to that service account.
+    """
     if deletion.whole or not deletion.bindings:
         return "", ""
     await view.get(LAST_WRITE)  # a listing is no precondition: this repeats the step if a write begins meanwhile

@@ -19,8 +19,10 @@ from holdfast.engines.kv.secret import Secret
 
 PAGE_SIZE_MAX = 100
 SCANNED_MAX = 1000
-"""How many secrets a page in storage order returns, and after how many examined secrets it ends at the next
-position that the caller may know."""
+"""The most secrets that one unsorted list page returns, and how many are examined before a page ends early.
+
+An early page ends at the next position whose cursor reveals no name that is hidden from the caller.
+"""
 
 
 class DetailedLister(Lister):
@@ -104,7 +106,7 @@ async def _is_listed(ctx: HandlerContext, view: StorageView, name_filter: NameFi
 
 
 async def _sort_key(view: StorageView, secret: Secret, field: str) -> str:
-    """Return one field of a secret's entry in `secrets`, without the cost of the others."""
+    """Return the metadata field by which a detailed list sorts a secret, without computing its other fields."""
     if field == "accessed":
         return await last_access_date(view, secret)
     return rfc3339(secret.created if field == "created_time" else max(secret.updated, secret.changed or secret.updated))

@@ -17,7 +17,7 @@ _WITH_DATA = (
     Via("update import/{path...}", in_handler=True),
     _IMPORT_MANY,
 )
-"""The routes that write versions and accept settings too."""
+"""The API routes that write a secret's data and can change its settings in the same request."""
 
 _EXPOSING = (Via(_UPDATE_METADATA, in_handler=True), Via(_PATCH_METADATA, Check.GRANTED, in_handler=True), *_WITH_DATA)
 """The routes that change who can decrypt a secret. The right to patch, which tagging needs, is not enough."""
@@ -36,7 +36,10 @@ CHANGE_VALUE = Effect(
     "update data/{path...}",
     (Via("update stages/{path...}", Check.NOT_EXCLUDED), Via("update rotation/{path...}", Check.NOT_EXCLUDED)),
 )
-"""Changing what a read returns. It has no AWS action, because resource policies name each of its routes separately."""
+"""The operation of changing the value that a read of a secret returns, which several API routes perform.
+
+It has no AWS action name, because resource policies name each of those routes separately.
+"""
 PATCH = Effect("secret.patch", "patch data/{path...}")
 IMPORT = Effect("secret.import", "update import/{path...}", (_IMPORT_MANY,))
 IMPORT_MANY = Effect("secret.import_many", "update import")
@@ -99,7 +102,7 @@ AWS_ACTIONS: Mapping[Effect, str] = {
     WRITE_POLICY: "PutResourcePolicy",
     DELETE_POLICY: "DeleteResourcePolicy",
 }
-"""The effects on an existing secret, each with the action by which a resource policy denies it."""
+"""Maps each operation on an existing secret to the AWS action name by which a resource policy can deny it."""
 
 EFFECTS = (
     *AWS_ACTIONS,
@@ -118,7 +121,10 @@ EFFECTS = (
 
 
 def metadata_changes(ctx: HandlerContext, secret: Secret | None) -> list[Effect]:
-    """Return the effects that a request has on a secret's settings and tags. secret: None if it does not exist yet."""
+    """Return the operations that a request performs on a secret's settings and tags, for policy checks.
+
+    secret: None if it does not exist yet.
+    """
     if not any(declared.effect is TAG for declared in ctx.effects):
         return []
     sent = _metadata_parameters(ctx)

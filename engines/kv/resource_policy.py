@@ -45,7 +45,7 @@ async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: E
 
 
 def _actions(ctx: HandlerContext, secret: Secret) -> set[str]:
-    """Return the actions of the effects that the request's route always has, and of its changes to the metadata."""
+    """Return the AWS action names to check for a request: its route's, and those of its metadata changes."""
     effects = [declared.effect for declared in ctx.effects if not declared.via.in_handler]
     effects = [effect for effect in effects if effect is not CHANGE_VALUE] + metadata_changes(ctx, secret)
     assert ctx.effects, "every operation on a secret declares its effects"

@@ -156,7 +156,10 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def due_immediately(now: float) -> float:
-    """Return a due time that periodic work picks up on its next run, which processes only elapsed slots."""
+    """Return a due time early enough that the periodic task starts the rotation on its next run.
+
+    That task processes only the time slots that have fully elapsed.
+    """
     return now - SLOT_S
 
 

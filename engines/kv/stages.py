@@ -25,7 +25,10 @@ def labels_of(stored: Mapping[str, int], newest: int, versions: Container[int]) 
 
 
 def to_store(labels: Mapping[str, int], newest: int, versions: Container[int]) -> dict[str, int]:
-    """Return the labels that must be stored because they differ from the implicit ones."""
+    """Return the stage labels that must be stored because they differ from the defaults.
+
+    By default, AWSCURRENT and AWSPREVIOUS point to the two newest versions.
+    """
     implicit = labels_of({}, newest, versions)
     stored = {label: number for label, number in labels.items() if implicit.get(label) != number}
     return stored | {label: _DETACHED for label in implicit if label not in labels}

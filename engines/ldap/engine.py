@@ -63,7 +63,7 @@ _SINCE_0_3: Mapping[str, Field] = {
         default="password",
     ),
 }
-"""The parameters of `config` that need feature level 0.3."""
+"""The parameters of `config` that can be set only once every node runs release 0.3 or later."""
 
 _CONFIG: Mapping[str, Field] = {
     "url": Text("ldaps://HOST, or ldap://HOST with starttls. Several comma-separated URLs are tried in order."),

@@ -243,7 +243,7 @@ KEY: Mapping[str, Field] = {name: _KEY[name] for name in ("key_type", "key_bits"
 
 
 async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
-    """Return the id and the private key of a new or an existing key, as the path specifies."""
+    """Return the id and private key for a CA: a new or an existing key, as the request path specifies."""
     kind, data = ctx.fields["kind"], ctx.data
     if kind == EXISTING:
         index = await records.load_index(view)

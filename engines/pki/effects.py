@@ -1,4 +1,4 @@
-"""The effects of a PKI mount that several routes have."""
+"""Declares which PKI API paths do the same thing, so that a policy restriction on one covers the others."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holdfast.engines.pki.records import Index
 
 
 def _vault_routes(*patterns: str) -> tuple[Via, ...]:
-    """Describe routes that Vault offers besides the canonical route."""
+    """Describe Vault's alternative API paths for a PKI operation, so that the rules on its main path cover them."""
     return tuple(Via(f"update {pattern}", Check.NOT_EXCLUDED) for pattern in patterns)
 
 
@@ -30,7 +30,7 @@ PURGE = Effect("certificate.purge", "delete managed/deleted/{name}")
 
 
 def _by_reference(name: str, route: str, *others: str) -> Effect:
-    """Describe an effect on an issuer or key, which has up to three paths: its ID, its name and "default"."""
+    """Declare an operation on an issuer or key for policy checks under each of its paths: ID, name and "default"."""
     return Effect(name, route, [Via(one, Check.NOT_EXCLUDED, in_handler=True) for one in (route, *others)])
 
 
@@ -80,13 +80,13 @@ EFFECTS = (
 
 
 async def authorize_issuer(ctx: HandlerContext, effect: Effect, index: Index, issuer_id: str) -> None:
-    """Raise PermissionDenied if a rule on any reference to the issuer restricts the effect."""
+    """Raise PermissionDenied if a policy rule forbids the operation under the issuer's ID, name or "default"."""
     references = (issuer_id, index.issuers[issuer_id].name, "default" if issuer_id == index.issuer else "")
     await _authorize(ctx, effect, "issuer", references)
 
 
 async def authorize_key(ctx: HandlerContext, effect: Effect, index: Index, key_id: str) -> None:
-    """Raise PermissionDenied if a rule on any reference to the key restricts the effect."""
+    """Raise PermissionDenied if a policy rule forbids the operation under the key's ID, name or "default"."""
     await _authorize(ctx, effect, "key", (key_id, index.keys[key_id].name, "default" if key_id == index.key else ""))
 
 

@@ -177,7 +177,7 @@ VERBATIM = Role(
 
 
 _SUBJECT_RULES = {"subject_order": VAULT_ORDER, "serial_number_source": JSON_OR_CSR}
-"""The defaults for new roles of the parameters that releases before 0.3 ignore."""
+"""The defaults, for new roles, of the certificate subject parameters that releases before 0.3 ignore."""
 
 
 def role_from_request(data: Mapping[str, Any], current: Role | None, level: FeatureLevel) -> Role:

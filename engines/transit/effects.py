@@ -9,13 +9,16 @@ _ADD_VERSION = "update versions/{name}"
 
 
 def _jose(*operations: str, value: str) -> Via:
-    """Describe the JOSE route for some operations. value: the canonical route's name for the input."""
+    """Declare `jose/<operation>/<name>` as another route to some key operations, so that their policy rules cover it.
+
+    value: the name of the input parameter on the operation's main route.
+    """
     renamed = {"value": value, "version": "key_version", "aad": "associated_data"}
     return Via("update jose/{operation}/{name}", captures={"operation": operations}, renamed=renamed)
 
 
 def _with_algorithm(verb: str, parameter: str) -> Via:
-    """Describe the route that takes the hash function in its path."""
+    """Declare the path variant that ends in a hash algorithm, so that the plain path's policy rules cover it."""
     return Via(f"update {verb}/{{name}}/{{algorithm}}", Check.NOT_EXCLUDED, renamed={"algorithm": parameter})
 
 

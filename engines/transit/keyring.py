@@ -108,8 +108,11 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def obeys_deletion_allowed(self) -> bool:
-        """Whether an early purge needs `deletion_allowed`. It does not for a key that was created at `versions/`, where
-        every version gets attributes: Azure's clients cannot set that flag."""
+        """Whether purging this soft-deleted key before its recovery window ends requires `deletion_allowed`.
+
+        It does not for a key that was created at `versions/`, where every version gets attributes: Azure's clients
+        cannot set that flag.
+        """
         return self.from_vault_api or any(version.attributes is None for version in self.versions.values())
 
     @property

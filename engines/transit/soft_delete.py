@@ -38,7 +38,7 @@ class DeletedKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def describe_with_rules(view: StorageView, name: str, key: Key, number: int) -> dict[str, Any]:
-    """Describe a version with its attributes and the mount's deletion rules."""
+    """Describe a key version with its attributes and the mount's recovery window and purge protection."""
     return describe_version(name, key, number) | (await rules(view)).to_response()
 
 

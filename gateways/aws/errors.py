@@ -50,7 +50,7 @@ _BY_KIND = {
     "malformed_policy": "MalformedPolicyDocumentException",
     "public_policy": "PublicPolicyException",
 }
-"""The KV errors whose AWS code differs from that of their class."""
+"""Maps the specific KV errors that need their own AWS error code, instead of their exception class's, to that code."""
 
 
 DELETED = "secret_deleted"

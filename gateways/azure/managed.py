@@ -12,7 +12,7 @@ from holdfast.gateways.azure.vault import PART, AzureResponse, Vault, is_last
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 
 _PART = "certificates"
-"""Marks the pages of a list that contain only certificates."""
+"""Marks the later pages of a key or secret list, which continue with the keys or secrets of certificates."""
 
 
 async def call_key_engine(
@@ -79,7 +79,7 @@ async def versions_of_certificate(vault: Vault, kind: str, name: str) -> AzureRe
 
 
 def in_certificates(vault: Vault) -> bool:
-    """Return whether the requested page contains only certificates."""
+    """Return whether the requested page of a key or secret list is in its last part, which lists certificates."""
     return vault.asked.query.get(PART) == _PART
 
 

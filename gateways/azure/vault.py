@@ -15,7 +15,7 @@ from holdfast.gateways.common.validation import decode_page_token, encode_page_t
 from holdfast.proto.errors import NotFound, Unimplemented
 
 PART = "part"
-"""The query parameter of a next-page link that selects the mount."""
+"""The query parameter of a next-page link that says in which mount a list that spans two mounts continues."""
 
 
 class AzureResponse(NamedTuple):

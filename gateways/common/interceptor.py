@@ -131,7 +131,7 @@ class Meter(Protocol):
 
 
 class Interceptor:
-    """Admits, runs and measures calls; one per node.
+    """Applies concurrency limits, deadlines and metrics to every API call; one per node.
 
     After a Fatal error the node sends the error response and then stops.
     """

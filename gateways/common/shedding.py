@@ -112,7 +112,7 @@ class Lane:
         return await waiter.admitted
 
     def _release(self) -> None:
-        """Renew the budget, and spend it on the requests that have waited longest."""
+        """Reset the bytes that the queue may admit in this event loop iteration, and admit the oldest requests."""
         self._budget = ITERATION_BYTES
         has_capacity = self._has_capacity()
         if self._waiting:
@@ -124,8 +124,11 @@ class Lane:
             asyncio.get_running_loop().call_soon(self._rest, self._cpu_clock())
 
     def _rest(self, released_cpu_s: float) -> None:
-        """Runs right after the admitted requests. While others wait, pause for as long as those took: an authenticated
-        request needs several iterations of the event loop, and would otherwise wait for this lane in each of them."""
+        """Pause the admission of waiting unauthenticated requests for as long as the last admitted ones took to run.
+
+        This runs right after those requests. An authenticated request needs several iterations of the event loop, and
+        would otherwise wait for this queue in each of them.
+        """
         used_s = self._cpu_clock() - released_cpu_s
         if self._waiting and used_s:
             asyncio.get_running_loop().call_later(min(used_s, REST_S_MAX), self._release)

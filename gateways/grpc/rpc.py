@@ -62,7 +62,7 @@ def _marked(handler: F, **options: Any) -> F:
 
 
 def entry_of(handler: Callable[..., Any]) -> Entry:
-    """Return the entry that a decorator attached to a method."""
+    """Return the call settings (metrics name and limits) that an RPC decorator attached to a method."""
     entry: Entry = getattr(handler, _MARK)
     return entry
 

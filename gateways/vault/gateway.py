@@ -197,7 +197,10 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> 
 
 
 def _entry(parsed: VaultRequest) -> Entry:
-    """Return the interceptor's entry. Metrics show only the operation: a path can be as sensitive as a secret."""
+    """Return the call type under which a request is limited and measured.
+
+    Metrics show only the operation: a path can be as sensitive as a secret.
+    """
     return _PROBE if parsed.path in _UNCOUNTED and not parsed.help else _ENTRIES[parsed.operation]
 
 

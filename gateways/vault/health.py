@@ -29,7 +29,10 @@ def split_query(data: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]
 
 
 def health_response(found: Mapping[str, Any], query: Mapping[str, Any]) -> VaultResponse:
-    """Return the response for a node's state. query: the first result of `split_query`. Raises InvalidArgument."""
+    """Return the `sys/health` response for a node's state. Raises InvalidArgument.
+
+    query: the query parameters that override the HTTP status.
+    """
     state = found["state"]
     status = HEALTH_STATUS[state]
     if state == "standby" and any(_is_true(query[name]) for name in _STANDBY_OK if name in query):

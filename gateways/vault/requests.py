@@ -181,7 +181,10 @@ def _escape_ocsp_request(path: str) -> str:
 
 
 _MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
-"""Translated here as well as in the core, because a leader that runs 0.2.0 does not know the aliases."""
+"""Matches requests that enable a mount, whose Vault aliases for the KV type are translated in the gateway.
+
+The core translates them too, but a leader that runs 0.2.0 does not know the aliases.
+"""
 
 
 def path_of(raw_path: bytes) -> str:

@@ -172,7 +172,7 @@ async def enforce_login_mfa(
 async def _other_subjects(
     directory: Directory, login: Login, at: LoginOrigin, entity_id: str
 ) -> dict[str, tuple[set[str], set[str]]]:
-    """Map each other entity of the person to what enforcements may name: its entity ids and its group ids."""
+    """Map each other entity of the user who is logging in to the entity and group IDs that MFA enforcements match."""
     subjects = {}
     for entity in await entities_of_aliases(directory, at.mount.accessor, login.other_aliases):
         if entity.id != entity_id:

@@ -23,12 +23,12 @@ from holdfast.core.request import NewLease
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument
 
 PIECES_MAX = 1000
-"""The maximum number of periodic steps for the data that the samples leave."""
+"""The most steps that an engine's periodic task may need for the data that the sample requests leave in storage."""
 
 
 @dataclass(frozen=True)
 class _IssuedLease:
-    """A lease that a sample received. view: the storage at that time."""
+    """A lease that one of the engine's sample requests received. view: the storage at that time."""
 
     sample: Sample
     number: int
@@ -141,8 +141,9 @@ class Hooks:
         _raise(failures)
 
     def leases_taken_back_in_view_need_nothing_else(self) -> None:
-        """Check that an engine with `revokes_in_view` has no other effects, and that batching does not change the
-        result.
+        """Check that an engine that declares `revokes_in_view` revokes leases by changing only its own storage.
+
+        Also check that revoking in batches gives the same result.
         """
         if getattr(self.factory(), "revokes_in_view", False) is not True:
             return
@@ -183,8 +184,9 @@ class Hooks:
         _raise(failures)
 
     def acts_are_undone_whatever_became_of_them(self) -> None:
-        """Check that revocation leaves nothing external: after a crash before or after the side effect, and after a
-        late one.
+        """Check that revoking a lease removes what its request created in the external system.
+
+        The cases are a crash before the external change, a crash after it, and a change that happens late.
         """
         failures: list[str] = []
         for issued in self._issued_leases():

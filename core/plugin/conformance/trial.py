@@ -125,7 +125,7 @@ class Trial:
 
     @cached_property
     def plain(self) -> Run:
-        """The result of one normal run. Do not modify it; copy its view."""
+        """The result of running the engine's sample requests once, without faults. Do not modify it; copy its view."""
         return self.run()
 
     def run(self, *, engine: Engine | None = None, conflict: bool = False, restart: bool = False) -> Run:

@@ -36,7 +36,7 @@ CONNECTION_FIELDS: Mapping[str, Field] = {
         "When searches follow LDAP alias entries. Defaults to never.", choices=tuple(_DEREFERENCE)
     ),
 }
-"""Parameters of the LDAP secrets engine and auth methods. They need feature level 0.3."""
+"""The connection parameters of the LDAP secrets engine and auth methods. They need every node to run 0.3 or later."""
 
 
 class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):

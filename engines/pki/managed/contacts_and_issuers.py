@@ -1,4 +1,7 @@
-"""The managed/contacts and managed/issuers endpoints. An issuer name maps a name used in policies to a role."""
+"""The managed/contacts and managed/issuers endpoints.
+
+A named issuer maps the issuer name in a managed certificate's issuance policy to the PKI role that signs.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,10 @@ async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def delete_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Delete an issuer name. Certificates that use it are renewed only if their authorized role has the same name."""
+    """Delete a named issuer, which maps a name in certificate policies to a PKI role.
+
+    Certificates that use it are then renewed only if the role that they were authorized for has the same name.
+    """
     before = await _load(ctx, view)
     view.delete(f"{_ISSUERS}/{ctx.fields['name']}")
     return Response(data=_issuer_to_response(ctx.fields["name"], before))

@@ -212,7 +212,10 @@ async def issue_hsm_version(
     which: bytes,
     tags: dict[str, str],
 ) -> Version:
-    """Return the version for an HSM key, self-signed or signed by the previously authorized role."""
+    """Return a new certificate version for an HSM key.
+
+    It is self-signed, or signed with the PKI role that the author of the certificate's policy was authorized to use.
+    """
     if made.certificate:
         version = version_of(ctx, made.certificate, (), tags)
     else:

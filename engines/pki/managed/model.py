@@ -166,7 +166,10 @@ class Contacts(Record, frozen=True, kw_only=True):
 
 
 class NamedIssuer(Record, frozen=True, kw_only=True):
-    """An issuer name. `role` is the role that signs. `provider` and `organization` are informational."""
+    """Maps an issuer name in certificate policies to the PKI `role` that signs.
+
+    `provider` and `organization` are informational.
+    """
 
     role: str
     provider: str = ""

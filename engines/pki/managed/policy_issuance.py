@@ -81,10 +81,13 @@ async def issue_version(
 async def sign_with_role(
     ctx: HandlerContext, view: StorageView, managed: ManagedCertificate, public: bytes, tags: dict[str, str]
 ) -> Version:
-    """Sign a public key with the role that `authorize` recorded. Raises FailedPrecondition for any other role.
+    """Sign a public key with the PKI role that the author of the certificate's policy was authorized to use.
+
+    Raises FailedPrecondition if the policy now resolves to any other role.
 
     A record from 0.2.0 does not say which role was authorized, and its issuer may have been remapped or deleted since.
-    It is renewed only if the new certificate grants exactly what the current one does."""
+    It is renewed only if the new certificate grants exactly what the current one does.
+    """
     policy = managed.policy
     name, role = await role_of(view, policy.issuer)
     if managed.role and name != managed.role:

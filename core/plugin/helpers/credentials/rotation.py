@@ -146,7 +146,7 @@ class Rotation(Generic[R, S]):
         view.put(due_at(after.due, self.folder, name), b"")
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        """Run one due step for an account.
+        """Run the next due step of an account's password rotation: store a new password, or set it externally.
 
         A password is always committed in an earlier step than the one that sets it.
         """

@@ -22,7 +22,7 @@ from holdfast.proto.errors import Fatal, HoldfastError, Unavailable, Unimplement
 LEFTOVER = "hsm-leftover"
 
 TAKEN_S = 120
-"""The time after its intent within which a new key must be stored, in seconds. After that it is destroyed."""
+"""The seconds within which a new HSM key's record must be stored once its creation begins, or the key is destroyed."""
 
 ID_BYTES = 16
 
@@ -85,7 +85,7 @@ class NoHsm:
 
 
 def require_hsm(hsm: Hsm) -> None:
-    """Raise Unimplemented if there is no HSM. Call this before marking a leftover that only an HSM could destroy."""
+    """Raise Unimplemented if there is no HSM. Call this before scheduling the destruction of an HSM object."""
     if isinstance(hsm, NoHsm):
         raise Unimplemented(
             "no hardware security module (HSM) is configured: add the section `hsm` to every node's"
@@ -113,7 +113,7 @@ async def public_of_new(hsm: Hsm, label: str, which: bytes, kind: str) -> bytes:
 
 
 async def destroy_leftover(hsm: Hsm, context: PeriodicContext, view: StorageView) -> bool:
-    """Destroy one due leftover in the HSM. Return whether there may be more."""
+    """Destroy one HSM object that is marked for destruction and due. Return whether there may be more."""
     for leftover in await view.list(LEFTOVER):
         since = await view.get(f"{LEFTOVER}/{leftover}")
         if since is None or int(since) > context.now.timestamp():
