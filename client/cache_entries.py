@@ -107,7 +107,9 @@ class Entries:
             del self._kept[key]
 
     def confirm(self, mount: str, paths: Container[str], from_s: float, current_s: float) -> None:
-        """Refresh the entries whose changes a watch has fully reported from `from_s` to `current_s`."""
+        """Extend the freshness of cached secrets to `current_s`, as a watch has reported all their changes since
+        `from_s`.
+        """
         for key, entry in self._kept.items():
             if key.mount == mount and key.path in paths:
                 entry.watched |= entry.as_of_s >= from_s
@@ -116,7 +118,7 @@ class Entries:
                     entry.as_of_s = max(entry.as_of_s, current_s)
 
     def doubt(self, mount: str, paths: Container[str]) -> None:
-        """Mark secrets as no longer watched."""
+        """Mark cached secrets as no longer covered by a change notification stream, so that they expire by age."""
         for key, entry in self._kept.items():
             if key.mount == mount and key.path in paths:
                 entry.watched = False

@@ -44,7 +44,7 @@ class Lane:
 
 
 class Coverage:
-    """The watches of one cache."""
+    """Tracks which cached secrets each of the cache's watches (change notification streams) covers."""
 
     def __init__(self, entries: Entries) -> None:
         self._entries = entries

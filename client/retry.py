@@ -28,12 +28,15 @@ class Effect(enum.Enum):
     READ = "read"
     """The call has no side effects, so it can always be retried."""
     GIVING = "giving"
-    """May issue a lease. Attempts in the first minute share a request ID and so issue only one; later retries are still
-    allowed.
+    """The call may issue a lease, and can be retried.
+
+    Attempts in the first minute share a request ID and so issue only one lease; later retries are still allowed.
     """
     SPENDING = "spending"
-    """The call consumes a single-use credential, such as an OIDC authorization code. It is retried like GIVING, but no
-    other node is tried while the first may still respond.
+    """The call consumes a single-use credential, such as an OIDC authorization code.
+
+    It is retried under the same request ID, like a call that issues a lease (GIVING), but no other node is tried while
+    the first may still respond.
     """
     WRITE = "write"
     """The call is idempotent, because every attempt carries the same request ID."""

@@ -189,7 +189,10 @@ class ClientState:
             self._last_good = self._targets.index(address)
 
     def overtaken(self, address: str) -> None:
-        """Record that `address` won a hedged read. After two such wins in a row, the next call starts there."""
+        """Record that `address` responded first to a read that was sent to two nodes.
+
+        After two such wins in a row, the next call starts there.
+        """
         self._lost += 1
         if self._lost > 1:
             self.remember(address)

@@ -58,7 +58,7 @@ class Vocabulary:
         return vocabulary
 
     def takes_next(self, flag: Sequence[str]) -> bool:
-        """Return whether `flag`, as returned by `_flag`, takes the next argument as its value."""
+        """Return whether a normalized command-line flag takes the next argument as its value."""
         name = flag[0].lstrip("-") if len(flag) == 1 else ""
         return name in self.valued and name not in self.switches
 

@@ -48,7 +48,7 @@ class Line(NamedTuple):
 
 @dataclass
 class ChainRange:
-    """The first and last sequence numbers of a named chain. Both are 0 until a line has been read."""
+    """The first and last sequence numbers of one audit hash chain that has an ID. Both are 0 until a line is read."""
 
     first: int = 0
     last: int = 0
@@ -79,7 +79,7 @@ class Chains:
 
     @property
     def named(self) -> dict[str, ChainRange]:
-        """The named chains, by chain ID."""
+        """The hash chains of network audit devices, whose lines carry a chain ID, by that ID."""
         return {name: run.seen for name, run in sorted(self._named.items())}
 
     @property
@@ -133,7 +133,7 @@ class Chains:
         self._prev, self._last = "", None
 
     def _follow(self, line: Line) -> None:
-        """Verify the next line of the unnamed chain."""
+        """Verify the next line of the hash chain that has no ID, which is the one that a file audit device writes."""
         if self.first_seq and (line.prev != self._prev or line.seq != self.seq + 1):
             self.problems.append(_describe_gap(line.where, line.seq, self.seq))
             if self._last is not None:
@@ -146,7 +146,7 @@ class Chains:
 
 
 class _NamedChain:
-    """Puts the lines of one named chain in order, buffering those that arrive early."""
+    """Puts the audit lines with one hash chain ID in order, buffering those that arrive early."""
 
     def __init__(self) -> None:
         self.seen = ChainRange()

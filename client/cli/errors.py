@@ -41,8 +41,9 @@ _REQUIRED_TEXT: dict[type[HoldfastError], str] = {
     errors.Unauthenticated: "token",
     errors.PermissionDenied: "policies do not",
 }
-"""Text that the message must contain for the next step to apply. A wrong password, a lockout or a missing MFA passcode
-needs a different step.
+"""For some errors, the text that the message must contain for the CLI to suggest its usual remedy.
+
+A wrong password, a lockout or a missing MFA passcode needs a different remedy.
 """
 
 _NODE_ERRORS = (errors.Unavailable, errors.Overloaded, errors.OutcomeUnknown, errors.Fatal)

@@ -44,7 +44,10 @@ _LISTED = _Pattern(
     ),
     _WORD,
 )
-"""name: PASSWORD followed by value: …, as in container specs; <add key="Password" value="…"/>"""
+"""Matches a secret whose name and value are in separate fields.
+
+Examples: `name: PASSWORD` followed by `value: …` in container specs, and <add key="Password" value="…"/>.
+"""
 
 _ARGUMENTS = _Pattern(re.compile(rf"(?<=\w)\([ \t]?[\"']{_NAME}[\"'], {{0,4}}(?=[\"'])"), _STRING, word_ok=False)
 """Matches a secret in call arguments: define("PASSWORD", "value"), getenv("PASSWORD", "value")."""
@@ -52,7 +55,7 @@ _ARGUMENTS = _Pattern(re.compile(rf"(?<=\w)\([ \t]?[\"']{_NAME}[\"'], {{0,4}}(?=
 _VARIABLE = _Pattern(
     re.compile(rf"\bvariable\s+\"{_NAME}\"\s{{0,9}}\{{[^{{}}]{{0,500}}?\bdefault\s{{0,40}}=\s{{0,9}}(?=\")"), _STRING
 )
-"""Terraform: variable "password" { default = "value" }"""
+"""Matches a secret in a Terraform variable: variable "password" { default = "value" }."""
 
 _CODE: Sequence[_Pattern] = (
     _Pattern(
