@@ -102,7 +102,7 @@ class GenerateRoot:
         self._store = CeremonyStore(path, RootRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
     def forget(self) -> None:
-        """Discard the submitted shares. The ceremony continues."""
+        """Discard the key shares submitted so far. The root token generation stays in progress."""
         self._shares.forget()
 
     async def status(self) -> RootStatus:
@@ -110,9 +110,10 @@ class GenerateRoot:
         return self._status(await self._store.open())
 
     async def init(self, *, otp: str, recipients: Recipients | None) -> RootStatus:
-        """Start a generation. An empty `otp` is generated, unless `recipients` gives one OpenPGP key instead.
+        """Start a root token generation.
 
-        Raises InvalidArgument, or FailedPrecondition if a generation is in progress.
+        If `otp` is empty, a one-time password is generated, unless `recipients` gives one OpenPGP key instead. Raises
+        InvalidArgument, or FailedPrecondition if a generation is in progress.
         """
         if otp and recipients is not None:
             raise InvalidArgument("specify an OTP or an OpenPGP key, not both", field="otp")

@@ -29,7 +29,10 @@ BUSY_S = 0.01
 
 
 class KeyStatistics(msgspec.Struct, frozen=True, kw_only=True):
-    """The key status at the latest step. `encryptions` is the number that all nodes reserved under the term."""
+    """The data encryption key's status at the latest maintenance step.
+
+    `encryptions` is an upper bound on the number of values that all nodes have encrypted under the active key term.
+    """
 
     term: int
     terms: int
@@ -99,7 +102,11 @@ class KeyManager:
         return _pause_s(rewritten, policy)
 
     async def _store_public_key(self) -> None:
-        """Store the public key of the root key, so that sealed nodes can report it and check keyrings against it."""
+        """Store the public key that is derived from the root key, so that it is available while nodes are sealed.
+
+        A sealed secondary reports that key to its primary, and uses it to check that it could decrypt a received
+        keyring.
+        """
         if await self._consensus.get(PUBLIC_KEY) is None:
             fence = self._seal.barrier.fence
             assert fence is not None, "the keyring of an unsealed node is stored"
@@ -114,7 +121,10 @@ class KeyManager:
         return await key_policy.load(transaction)
 
     async def _secondary_policy(self) -> KeyPolicy:
-        """Return the policy, or the default if an earlier release lost its key; the sweep then reports the record."""
+        """Return a secondary's key rotation policy, or the default if an earlier release lost the key that decrypts it.
+
+        The background scan of all records (`retirement.py`) then reports the undecryptable record.
+        """
         try:
             return await key_policy.load(Transaction(self._consensus, self._seal.barrier))
         except Corruption:

@@ -41,11 +41,14 @@ from holdfast.proto.errors import (
 from holdfast.storage.decoding import decode_message
 
 CONTACT_S = 1.0
-"""The maximum age of quorum contact for a node to count as in contact."""
+"""The maximum age, in seconds, of a node's last quorum contact at which it may receive the root key."""
 
 LOOK_S = 0.2
 _CONTACT_CHECKS = 15
-"""How many times a node checks for contact before it rejects an offer: 3 s of the 10 s that the sender waits."""
+"""How many times a sealed node checks for quorum contact before it rejects another member's offer of the root key.
+
+The checks take 3 s of the 10 s that the sender waits.
+"""
 
 ASK_TIMEOUT_S = 10.0
 PAUSE_S_MIN, PAUSE_S_MAX = 0.25, 15.0

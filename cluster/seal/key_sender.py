@@ -24,16 +24,16 @@ from holdfast.storage.decoding import decode_message
 from holdfast.storage.redacted import Redacted
 
 ASK_CALL = "seal.ask"
-"""A sealed member requests the root key. KeyRequest -> the wrapped key."""
+"""The peer call with which a sealed member requests the root key. Takes a KeyRequest; returns the encrypted key."""
 
 OFFER_CALL = "seal.offer"
-"""A member that holds the root key offers it. Empty or CATCH_UP -> Offered."""
+"""The peer call with which an unsealed member offers the root key. Takes no payload or CATCH_UP."""
 
 CATCH_UP = b"catch up"
-"""The root key was just rotated: the member must apply the rotation before it says whether it needs the key."""
+"""The payload of a root key offer after a rotation, which the member must apply before it says if it needs the key."""
 
 DELIVER_CALL = "seal.deliver"
-"""The member that offered the root key delivers it. Delivery -> empty."""
+"""The peer call with which a member delivers the root key that it offered. Takes a Delivery; returns nothing."""
 
 BARRIER_TIMEOUT_S = 5.0
 CALL_TIMEOUT_S = 10.0
@@ -45,7 +45,7 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class OfferResponse(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A member's response to an offer. `request` is None if the member is already unsealed."""
+    """A member's response to an offer of the root key. `request` is None if the member is already unsealed."""
 
     request: KeyRequest | None
 

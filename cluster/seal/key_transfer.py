@@ -38,7 +38,7 @@ class KeyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PendingKey:
-    """The receiver's state for one request. `open` works only once."""
+    """A sealed node's single-use key pair and nonce for one request of the root key. `open` works only once."""
 
     __slots__ = ("_private_key", "receiver", "request")
 

@@ -45,7 +45,7 @@ class OpenKeys:
         return cls(root_key, Barrier(keyring, random_bytes, fence=_fence(record), refresh=refresh), (record, retained))
 
     def adopt(self, record: Record, retained: RetainedKeyrings) -> None:
-        """Switch to a newer keyring. Raises Corruption."""
+        """Decrypt a newer keyring record and switch to it. Raises Corruption."""
         if (record, retained) != self._source:
             self.barrier.adopt(Keyring.unwrap(record.value, self._root_key, retained.wrapped.values()), _fence(record))
             self._source = record, retained

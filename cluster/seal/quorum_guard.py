@@ -78,8 +78,9 @@ class RemovalGuard:
 
 
 class WatchResult(enum.Enum):
-    """The result of an observation. LOST and SLEPT require sealing: there was no contact, or no observation, for the
-    grace period.
+    """The result of a check for quorum contact. LOST and SLEPT require sealing the node.
+
+    LOST: there was no contact for the grace period. SLEPT: no check ran for that long, as when the process was paused.
     """
 
     HOLD = "hold"
@@ -141,7 +142,7 @@ class QuorumWatch:
 
 _INTERVAL_S_MAX = 1.0
 _FRESH_S_MAX = 0.05
-"""The maximum age of an observation that a request may reuse, which avoids querying consensus on every request."""
+"""How long, in seconds, requests may reuse a check of quorum contact instead of querying consensus again."""
 
 _log = structlog.stdlib.get_logger(__name__)
 

@@ -37,7 +37,7 @@ KEYRING_KEY = cluster_key("keyring")
 """The storage key of the keyring, which is wrapped under the root key."""
 
 PUBLIC_KEY = cluster_key("keyring/public")
-"""Where a replicating cluster stores the public key of its root key (`storage/key_wrapping.py`), for its primary."""
+"""The storage key of the public key derived from this cluster's root key, to which its primary encrypts new keys."""
 
 _WRAP_FORMAT = 1
 _NONCE_BYTES = 12
@@ -54,7 +54,8 @@ class SealConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     cluster_id: a random UUID string.
     created_ms: Unix time in milliseconds, on the clock of the node that initialized the cluster.
-    check_value, wrapped_root_key: defined in the module docstring.
+    check_value: an HMAC under the key that the shares combine to, which detects wrong shares.
+    wrapped_root_key: the root key, encrypted under a key derived from the combined shares.
     """
 
     cluster_id: str
@@ -76,7 +77,7 @@ class SealConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         )
 
     def verify(self, share_key: bytes) -> None:
-        """Raise ShareRejected unless `share_key` is this seal's share key."""
+        """Raise ShareRejected unless `share_key`, the result of combining key shares, is correct for this seal."""
         if not hmac.compare_digest(_check_value(share_key, self._binding), self.check_value):
             raise rejected(
                 "wrong_set",
@@ -144,7 +145,10 @@ def make_config(
 
 
 def encode_config(config: SealConfig, level: FeatureLevel = FeatureLevel.V0_2) -> bytes:
-    """Encode the record with the cluster's feature level. The default is for a pending seal: any version reads it."""
+    """Encode the seal configuration, with the cluster's feature level (stored format version) as its first byte.
+
+    The default level, which any release reads, is for a rekey's configuration that awaits verification.
+    """
     return bytes((level,)) + msgspec.msgpack.encode(config)
 
 

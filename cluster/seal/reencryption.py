@@ -36,10 +36,13 @@ PAGE = 64
 """The number of records that re-encryption scans at a time."""
 
 PAGES_PER_STEP_MAX = 16
-"""The maximum number of pages without old records that one step skips."""
+"""The most pages that one re-encryption step skips because none of their records uses an old key."""
 
 REQUESTS_GONE_MS = 180_000
-"""Cluster time after which all earlier request records have expired: 120 s plus a one-minute margin."""
+"""How long re-encryption waits before it drops old keys, in milliseconds, so that stored responses expire first.
+
+Responses are stored for 120 s to deduplicate retries, and are not re-encrypted. One minute is added as a margin.
+"""
 
 TIMEOUT_S = 10.0
 
@@ -116,7 +119,7 @@ class Reencryption:
         return None
 
     async def _advance(self, transaction: Transaction, at: ReencryptionPass) -> int:
-        """Skip up-to-date pages until one has old records, and rewrite those."""
+        """Scan pages of records until one has records under an old key term, and re-encrypt those."""
         barrier = self._seal.barrier
         own = barrier.physical(PATH)
         for _ in range(PAGES_PER_STEP_MAX):

@@ -30,7 +30,7 @@ UNKNOWN = "it is not known whether the change took effect"
 async def commit(
     consensus: Consensus, batch: Batch, *, in_effect: Callable[[], Awaitable[bool]], news_of: bytes, wait_s: float
 ) -> bool:
-    """Commit a batch that has a request record. Return False if a precondition failed.
+    """Commit a batch with a request id, retrying until its outcome is certain. Return False if a precondition failed.
 
     in_effect: returns whether the local state proves that the batch took effect. It may raise if the state proves that
         it never will.
@@ -116,9 +116,9 @@ class _OutcomeWatcher:
 
 
 async def _superseded(consensus: Consensus, last_term_led: int, timeout_s: float) -> bool:
-    """Return whether the local state now holds every surviving entry of the terms up to `last_term_led`.
+    """Return whether every entry that this node appended as the leader is now either applied locally or lost.
 
-    This node appends entries only while it is the leader.
+    That holds once the local state has all committed entries of the terms up to `last_term_led`.
     """
     if consensus.status().term <= last_term_led:
         return False

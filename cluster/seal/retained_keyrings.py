@@ -35,19 +35,25 @@ _REVISION_BYTES = 8
 
 
 class RetainedKeyrings(msgspec.Struct, frozen=True):
-    """The retained keyrings of a state: the marker, and the wrapped keyrings by their storage keys."""
+    """The keyrings that a primary's keyring replaced, retained because local records may still need their keys.
+
+    Holds the wrapped keyrings by their storage keys, and the marker record that changes whenever a keyring is added.
+    """
 
     marker: Record | None = None
     wrapped: dict[bytes, bytes] = {}
 
 
 def is_retained_keyring(key: bytes) -> bool:
-    """Return whether a physical key is that of a retained keyring."""
+    """Return whether a storage key holds a replaced keyring that is retained because records may still need it."""
     return key.startswith(MARKER_KEY) and key != MARKER_KEY
 
 
 def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[tuple[Put, ...]]:
-    """Yield the writes that retain every keyring which `changes` replace, in batches that include the marker."""
+    """Yield batches of writes that save a copy of every keyring which `changes` from the primary would replace.
+
+    Each batch also rewrites the marker record, which signals that the saved keyrings changed.
+    """
     incoming = [put.value for change in changes for put in change.puts if put.key == KEYRING_KEY]
     if not incoming or (current := state.get(KEYRING_KEY)) is None:
         return
@@ -65,9 +71,10 @@ def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[t
 
 
 def read_page(state: StateMachine, after: bytes) -> tuple[tuple[bytes, ...], bytes | None]:
-    """Return a page of retained keyrings for a secondary, without this cluster's link, and the next cursor, if any.
+    """Return a page of the replaced keyrings that this cluster still stores, for a secondary, and the next cursor.
 
-    `after` is a cursor, or empty for the first page.
+    The part that only this cluster's root key decrypts (the link) is removed. `after` is a cursor, or empty for the
+    first page; there is no next cursor after the last page.
     """
     page: list[bytes] = []
     size = 0
@@ -80,7 +87,7 @@ def read_page(state: StateMachine, after: bytes) -> tuple[tuple[bytes, ...], byt
 
 
 async def load(consensus: Consensus, cached: RetainedKeyrings) -> RetainedKeyrings:
-    """Return the retained keyrings of the local state, or `cached` itself if they have not changed."""
+    """Return the replaced keyrings that the local state still stores, or `cached` itself if they have not changed."""
     while (marker := await consensus.get(MARKER_KEY)) != cached.marker:
         wrapped: dict[bytes, bytes] = {}
         cursor = MARKER_KEY

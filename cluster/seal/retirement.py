@@ -32,7 +32,9 @@ from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Re
 from holdfast.storage.keys import CLEAR_NAMES_END, cluster_key
 
 _UNSENT_PREFIX = cluster_key("unsent/0000.0000")[: -len("0000.0000")]
-"""The key prefix of a superseded cluster's unsent records. They are not re-encrypted, so they may need retained keys.
+"""The key prefix of the unreplicated records that a former primary saved after a failover.
+
+They are not re-encrypted, so they may need the keys of replaced keyrings.
 """
 
 _REWRITTEN_BYTES_MAX = MAX_BATCH_BYTES // 2
@@ -43,13 +45,13 @@ _log = structlog.stdlib.get_logger(__name__)
 
 @dataclass
 class _Sweep:
-    """The progress of a sweep.
+    """The progress of a scan of all records, which checks whether any still needs a replaced keyring.
 
-    marker: the revision of the marker; 0 if nothing is retained.
-    final_from_ms: the cluster time from which a new sweep may end in deletion.
-    final: whether this sweep may.
-    cursor: the last key visited; None once the sweep has ended.
-    dependent: the number of records that need a retained key and cannot be rewritten here.
+    marker: the revision of the record that changes whenever a replaced keyring is saved; 0 if there is none.
+    final_from_ms: the cluster time from which a new scan may end by deleting the replaced keyrings.
+    final: whether this scan may.
+    cursor: the last key visited; None once the scan has ended.
+    dependent: the number of records that need a replaced keyring and cannot be re-encrypted by this cluster.
     undecryptable: the number of records that no key decrypts.
     """
 
@@ -139,8 +141,8 @@ class Retirement:
     async def _discard_stale_pass(self, marker: int, *, secondary: bool) -> bool:
         """Delete the progress of a re-encryption from before this cluster received another cluster's records.
 
-        That pass proves nothing about the new records, and would drop keys that they need. Return whether there was
-        one.
+        That re-encryption did not cover the new records, and finishing it would drop keys that they need. Return
+        whether there was one.
         """
         key = self._seal.barrier.physical(reencryption.PATH)
         record = await self._consensus.get(key)
@@ -151,7 +153,7 @@ class Retirement:
         return True
 
     async def _advance(self, sweep: _Sweep, ownership: _Ownership, policy: KeyPolicy) -> int:
-        """Visit records up to the first page that has some to rewrite, and rewrite those. Returns how many."""
+        """Scan records until a page has some that need a replaced keyring, and re-encrypt those. Return how many."""
         for _ in range(PAGES_PER_STEP_MAX):
             assert sweep.cursor is not None
             page = await self._consensus.scan(sweep.cursor, PAGE)
@@ -192,7 +194,7 @@ class Retirement:
         return 0
 
     def _decrypt(self, key: bytes, record: Record) -> tuple[bytes, bool]:
-        """Return a record's plaintext and whether it needed a retained key. Raises Corruption."""
+        """Return a record's plaintext, and whether it needed a key from a replaced keyring. Raises Corruption."""
         barrier = self._seal.barrier
         try:
             return barrier.decrypt_current(key, record.value), False
@@ -213,7 +215,9 @@ class Retirement:
             await self._delete_retained(Precondition(MARKER_KEY, sweep.marker), ownership.guard)
 
     async def _delete_retained(self, *guards: Precondition) -> None:
-        """Delete the retained keyrings, and the marker with the last of them."""
+        """Delete the replaced keyrings that no record needs any more, and finally the marker record that announces
+        them.
+        """
         keys = [*(await retained_keyrings.load(self._consensus, retained_keyrings.RetainedKeyrings())).wrapped]
         count = len(keys)
         keys.append(MARKER_KEY)

@@ -29,7 +29,7 @@ _log = structlog.stdlib.get_logger(__name__)
 class RootRotation:
     """Rotates the root key on the leader.
 
-    renew_wraps: `ProviderWraps.renewed`.
+    renew_wraps: encrypts the new root key with every auto-unseal provider.
     unseal_members: sends the root key to the other nodes.
     check_secondaries: raises FailedPrecondition if the recorded secondaries may include a revoked one.
     """

@@ -25,7 +25,11 @@ TIMEOUT_S = 10.0
 """How long one proposal or read barrier may take."""
 
 REVOCATION_DUE_KEY = cluster_key("keyring/exposed")
-"""Exists from a forced restore of data keys that a revoked secondary knows until their batch tokens are invalidated."""
+"""The storage key of a marker that batch tokens must be invalidated.
+
+It is written when a forced restore brings back data keys that a revoked secondary knows, and so could forge batch
+tokens with.
+"""
 
 _ATTEMPTS_MAX = 5
 
@@ -65,7 +69,10 @@ async def rotate(
 
 
 async def revocation_is_due(consensus: Consensus) -> bool:
-    """Return whether `revoke_exposed_terms` must run. It needs feature level 2, so it waits for that level."""
+    """Return whether a restore brought back keys that a revoked secondary knows, so that they must be rotated now.
+
+    False until the cluster reaches feature level 2, which `revoke_exposed_terms` needs.
+    """
     if await consensus.get(REVOCATION_DUE_KEY) is None:
         return False
     seal = await consensus.get(SEAL_KEY)

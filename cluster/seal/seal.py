@@ -285,7 +285,7 @@ class SealManager:
     def open_keyring(self, wrapped: bytes, retained: Iterable[bytes] | None = None) -> Keyring:
         """Decrypt a keyring that this cluster stored earlier, possibly under a former root key. The caller closes it.
 
-        retained: the retained keyrings that belong to it; by default the current ones.
+        retained: the replaced keyrings that were stored with it for older records; by default the current ones.
 
         Raises Corruption and the errors of `barrier`.
         """
@@ -362,7 +362,7 @@ class SealManager:
     async def _read_records(self) -> tuple[Record | None, Record | None]:
         """Return a consistent pair of seal and keyring records, by reading until two reads agree.
 
-        Also loads the matching retained keyrings.
+        Also loads the replaced keyrings that older records still need.
         """
         before = await self._consensus.get(SEAL_KEY), await self._consensus.get(KEYRING_KEY)
         while True:

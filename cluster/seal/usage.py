@@ -21,18 +21,19 @@ from holdfast.storage.transaction import Transaction
 PATH = "cluster/keys/usage"
 
 BLOCK = 2**20
-"""How many encryptions are reserved at a time."""
+"""How many encryptions the leader adds to the key's stored usage count at a time, before it performs them."""
 
 SLACK = 2**17
-"""An upper bound on a leader's encryptions before its first reservation: 8,192 concurrent requests, each evaluated up
-to 16 times.
+"""An upper bound on the encryptions that a new leader performs before it first updates the key's usage count.
+
+It allows for 8,192 concurrent requests, each evaluated up to 16 times.
 """
 
 TIMEOUT_S = 10.0
 
 
 class Usage(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """The number of encryptions reserved under a term."""
+    """The stored usage count of a key term: an upper bound on its encryptions, which the leader raises in advance."""
 
     term: int
     reserved: int
@@ -63,10 +64,10 @@ async def promoted(consensus: Consensus, replication_state: ReplicationState | N
 
 
 async def count_was_rolled_back(consensus: Consensus, barrier: Barrier) -> bool:
-    """Return whether a restore rolled back or removed the count, so that the key's real usage is unknown.
+    """Return whether a restore rolled back or removed the key's encryption count, so that its real usage is unknown.
 
-    A restore sets every record's revision to its own. The count is rewritten only after this check, and a rotation
-    rewrites the keyring.
+    A restore gives every record the restore's revision, so this holds while neither the count nor the keyring has been
+    written since.
     """
     restored = consensus.status().restored_index
     if not restored:
@@ -77,7 +78,10 @@ async def count_was_rolled_back(consensus: Consensus, barrier: Barrier) -> bool:
 
 
 class EncryptionCount:
-    """Reserves encryptions for the leader. `block` and `slack` override BLOCK and SLACK."""
+    """Counts encryptions under the active key, by adding blocks to the stored count before the leader uses them.
+
+    `block` and `slack` override BLOCK and SLACK.
+    """
 
     def __init__(self, consensus: Consensus, seal: SealManager, *, block: int = BLOCK, slack: int = SLACK) -> None:
         self._consensus = consensus

@@ -29,9 +29,9 @@ from holdfast.storage.decoding import decode_message
 from holdfast.storage.home import Reception
 
 FETCH_CALL = "snapshot.fetch"
-"""Read part of a file. Fetch -> the bytes; a short part is the last."""
+"""The peer call that reads part of a snapshot file. Takes a Fetch; returns the bytes. A short part is the last."""
 PREPARE_CALL = "snapshot.prepare"
-"""Fetch a file and prepare its content. Prepare -> empty."""
+"""The peer call that makes a member fetch a snapshot file and unpack it for a restore. Takes a Prepare."""
 NEEDED_CALL = "snapshot.needed"
 """Check whether the callee's log contains a restore of a file. Its SHA-256 -> one byte."""
 
@@ -61,14 +61,14 @@ class Fetch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Prepare(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A request to stage a file, with the member that has it."""
+    """A request to fetch a snapshot file and unpack it for a restore, naming the member that has the file."""
 
     sha256: Digest
     holder: str
 
 
 class Contents(Protocol):
-    """The part of `RaftNode` that manages staged content."""
+    """The methods of `RaftNode` that manage the snapshot file that is unpacked for a restore."""
 
     on_content_wanted: Callable[[bytes], None]
 
@@ -129,7 +129,10 @@ class Distribution:
     # Fetching and staging
 
     async def prepare(self, sha256: bytes, holders: Sequence[str]) -> None:
-        """Fetch a file and stage its content. Raises NotFound if no holder has it, SnapshotDamaged or Unavailable."""
+        """Fetch a snapshot file from another member and unpack it for a restore.
+
+        Raises NotFound if no member has it, SnapshotDamaged or Unavailable.
+        """
         async with self._preparing:
             wanted = self._raft.content_wanted()
             if wanted not in (b"", sha256):
@@ -174,7 +177,7 @@ class Distribution:
         _log.info("snapshot_file_fetched", holder=holder, size_bytes=incoming.size)
 
     async def _stage(self, sha256: bytes) -> None:
-        """Stage a file's content in paced slices, to limit the effect on requests (see `save.py`)."""
+        """Unpack a snapshot file into a staging store, in rate-limited slices to limit the effect on requests."""
         await self.work(lambda: self.spool.check_space_to_unpack(sha256))
         content = self._raft.stage_content()
         try:
@@ -213,7 +216,7 @@ class Distribution:
         return reader
 
     async def _provide(self, sha256: bytes) -> None:
-        """Retry until the content that this node's log needs is staged."""
+        """Keep trying to fetch and unpack the snapshot file that a restore in this node's log is waiting for."""
         while self._raft.content_wanted() == sha256 and not self._raft.content_prepared(sha256):
             try:
                 await self.prepare(sha256, self.others())
@@ -245,7 +248,7 @@ class Distribution:
         return b""
 
     async def prepare_on(self, member: str, sha256: bytes, holder: str) -> None:
-        """Make another member fetch and stage a file. Raises that member's error."""
+        """Make another member fetch a snapshot file and unpack it for a restore. Raises that member's error."""
         request = msgspec.msgpack.encode(Prepare(sha256, holder))
         await self._calls.call(member, PREPARE_CALL, request, timeout_s=PREPARE_TIMEOUT_S)
 

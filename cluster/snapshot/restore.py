@@ -59,7 +59,10 @@ class Head(msgspec.Struct, frozen=True):
 
 
 class Restorer:
-    """Runs restores on the leader, one at a time. check_writes: raises Unavailable on a fenced primary."""
+    """Runs snapshot restores on the leader, one at a time.
+
+    check_writes: raises Unavailable on a replication primary that `stop-writes-after` has halted.
+    """
 
     def __init__(
         self,
@@ -126,7 +129,9 @@ class Restorer:
         return bool(problem)
 
     def _with_revocations(self, restoration: Restoration, head: Head) -> Restoration:
-        """Return a restoration that replaces the keys, amended so that it undoes no revocation of a secondary."""
+        """Return the restore entry's payload, amended so that restoring the snapshot's keys revives no revoked
+        secondary.
+        """
         unchanged = Precondition(REPLICATION_STATE_KEY, self._raft.state.revision(REPLICATION_STATE_KEY))
         overrides = self._surviving_revocations(head)
         return msgspec.structs.replace(
@@ -137,8 +142,12 @@ class Restorer:
         )
 
     def _surviving_revocations(self, head: Head) -> tuple[Put, ...]:
-        """Return the records that carry this cluster's revocations over a forced restore of its own snapshot. Raise
-        FailedPrecondition if the feature level does not allow that and the snapshot trusts a revoked cluster."""
+        """Return the records that keep revoked secondaries revoked after a forced restore of this cluster's own
+        snapshot.
+
+        Raise FailedPrecondition if the snapshot trusts a revoked cluster and the feature level is too low for such
+        records.
+        """
         seal, stored = self._raft.state.values([SEAL_KEY, REPLICATION_STATE_KEY])
         if seal is None or decode_config(seal).cluster_id != head.metadata.cluster_id:
             return ()

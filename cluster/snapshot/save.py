@@ -41,10 +41,10 @@ from holdfast.storage.keys import successor
 from holdfast.storage.store import Store
 
 SLICE_RECORDS = 128
-"""The maximum number of records in a slice. The time per slice depends on its records more than its bytes."""
+"""The most records read in one step while saving a snapshot. Their number affects the time more than their size."""
 
 IDLE_SLICES = 4
-"""The number of slices that are read as one block while no request is in progress."""
+"""While the node has no requests in progress, a snapshot reads this many times SLICE_RECORDS in one step."""
 
 BYTES_PER_S = 16 * 1024 * 1024
 """The rate limit for reading a copy while requests are in progress."""
@@ -156,7 +156,9 @@ class Pacer:
         self._due_s = monotonic()
 
     async def took(self, cost_bytes: int) -> None:
-        """Sleep for the cost of a finished slice. Time lost in a slow slice is not made up."""
+        """Sleep long enough after reading a slice of records to meet the rate limit. Time lost to a slow read is not
+        made up.
+        """
         now_s = self._monotonic()
         self._due_s = max(self._due_s, now_s) + cost_bytes / self._bytes_per_s
         await asyncio.sleep(max(0.0, self._due_s - now_s))

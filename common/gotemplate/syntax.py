@@ -298,7 +298,7 @@ class _Reader:
             self._at += 1
 
     def _spaced(self) -> bool:
-        """Skip spaces. Return whether there were any, or a parenthesis follows, which needs none."""
+        """Skip spaces, and return whether the next operand is separated: by those spaces, or by a parenthesis."""
         before = self._at
         self._space()
         return self._at > before or self._next.value == "("

@@ -45,7 +45,9 @@ class AzureKeyVaultProvider:
         self._credentials = credentials
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        """Wrap a key. The envelope enforces the binding."""
+        """Wrap a key. The binding to the cluster and provider is not sent; the caller's envelope encryption enforces
+        it.
+        """
         del binding
         done = self._call(f"{self._vault}/keys/{self._key}", "wrap_key", key)
         return msgspec.msgpack.encode(_Wrap(done.key_id, done.encrypted_key))

@@ -71,7 +71,7 @@ class ProviderError(Exception):
 
 
 class Binding(msgspec.Struct, frozen=True, kw_only=True):
-    """The context that a wrap is bound to. A wrap moved to another cluster, provider or type does not decrypt."""
+    """The cluster and provider that an encrypted root key is bound to. Moved to any other, it does not decrypt."""
 
     cluster_id: str
     name: str
@@ -79,13 +79,15 @@ class Binding(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def aad(self) -> bytes:
-        """The binding as associated data. Each part is length-prefixed, so the encoding is unambiguous."""
+        """The cluster id and the provider's type and name as AEAD associated data, each length-prefixed to be
+        unambiguous.
+        """
         parts = (self.cluster_id.encode(), self.type.encode(), self.name.encode())
         return b"holdfast/seal/provider/1" + b"".join(len(part).to_bytes(2, "big") + part for part in parts)
 
     @property
     def context(self) -> dict[str, str]:
-        """The binding as key-value pairs, for providers that record it in their audit log."""
+        """The cluster id and the provider's type and name as key-value pairs, for providers that log such a context."""
         return {
             "holdfast-cluster-id": self.cluster_id,
             "holdfast-provider": self.name,
@@ -110,7 +112,9 @@ class Provider(Protocol):
 
 @dataclass(frozen=True)
 class Parameter:
-    """A non-secret parameter that is stored with the wrap. `check` raises ValueError for an invalid value."""
+    """A provider's non-secret setting, stored with the encrypted root key. `check` raises ValueError
+    if it is invalid.
+    """
 
     name: str
     help: str
@@ -124,11 +128,12 @@ PARAMETER_CHARS_MAX = 512
 
 @dataclass(frozen=True)
 class ProviderType(Generic[C]):
-    """A provider type.
+    """A type of auto-unseal provider.
 
     name: the type name that operators use.
     credentials: the schema of its entry in node.yaml.
-    open: creates a provider from its parameters, this node's credentials and `ProviderError.spent`.
+    open: creates a provider from its parameters, this node's credentials and the digest of a credential that was
+        rejected earlier.
     development: whether access to the node's files is enough to unseal.
     """
 

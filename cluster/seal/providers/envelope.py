@@ -31,7 +31,10 @@ _CIPHERTEXT_BYTES = KEY_BYTES + 16
 def seal(
     root_key: bytes, wrapping_key: bytes, sealed_key: bytes, binding: Binding, random_bytes: Callable[[int], bytes]
 ) -> bytes:
-    """Return the wrap of `root_key`. `sealed_key` is the provider's wrap of `wrapping_key`, up to SEALED_BYTES_MAX."""
+    """Encrypt `root_key` under `wrapping_key`, and return it together with `sealed_key` as the value to store.
+
+    `sealed_key` is `wrapping_key` as the auto-unseal provider encrypted it, at most SEALED_BYTES_MAX long.
+    """
     assert len(root_key) == len(wrapping_key) == KEY_BYTES
     assert 0 < len(sealed_key) <= SEALED_BYTES_MAX
     header = bytes((_FORMAT,)) + len(sealed_key).to_bytes(2, "big") + sealed_key + random_bytes(_NONCE_BYTES)
@@ -39,7 +42,7 @@ def seal(
 
 
 def sealed_key(wrap: bytes) -> bytes:
-    """Return the part of a wrap that the provider must unwrap. Raise ProviderError if the wrap is malformed."""
+    """Return the provider-encrypted intermediate key from a stored root key. Raise ProviderError if it is malformed."""
     length = int.from_bytes(wrap[1:3], "big")
     if len(wrap) != 3 + length + _NONCE_BYTES + _CIPHERTEXT_BYTES or wrap[0] != _FORMAT or not length:
         raise ProviderError(
@@ -49,7 +52,10 @@ def sealed_key(wrap: bytes) -> bytes:
 
 
 def unseal(wrap: bytes, wrapping_key: bytes, binding: Binding) -> bytes:
-    """Return the 32-byte root key. Raise ProviderError if the wrapping key or the binding does not match."""
+    """Decrypt and return the 32-byte root key.
+
+    Raise ProviderError if the wrapping key is wrong, or the key was stored for another cluster or provider.
+    """
     header = wrap[:-_CIPHERTEXT_BYTES]
     if len(wrapping_key) == KEY_BYTES:
         try:

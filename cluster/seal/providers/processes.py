@@ -33,7 +33,7 @@ _answers = msgspec.msgpack.Decoder(ProviderResponse)
 
 
 class ProviderProcesses:
-    """Implements ProviderCalls, with one call per provider at a time because tokens allow few sessions.
+    """Runs each auto-unseal provider call in a subprocess, one at a time per provider, as HSMs allow few sessions.
 
     memory: a file that persists the digests of rejected credentials across restarts.
     """

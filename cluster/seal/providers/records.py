@@ -40,7 +40,7 @@ class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     enrolled_by: str
 
     def binding(self, cluster_id: str) -> Binding:
-        """Return the wrap's binding in this cluster."""
+        """Return the cluster id and the provider's type and name, which the encrypted root key is bound to."""
         return Binding(cluster_id=cluster_id, name=self.name, type=self.type)
 
 

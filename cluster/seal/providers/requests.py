@@ -16,7 +16,10 @@ from holdfast.storage.redacted import Redacted
 
 
 class ProviderRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A request for one provider call. `spent` is as in ProviderError, and `seconds` is the timeout."""
+    """A request for one call to an auto-unseal provider.
+
+    `spent` is the digest of a rejected credential that must not be sent again, and `seconds` is the timeout.
+    """
 
     name: str
     type: str

@@ -65,7 +65,10 @@ class Renewal(Redacted, frozen=True):
 
 
 class ProviderWraps:
-    """Manages the providers' wraps. `credentials` returns this node's entry for a provider name, or None."""
+    """Manages the copies of the root key that the auto-unseal providers encrypt (their wraps).
+
+    `credentials` returns this node's node.yaml entry for a provider name, or None.
+    """
 
     def __init__(
         self,
@@ -126,7 +129,7 @@ class ProviderWraps:
         return record
 
     async def remove(self, name: str, *, timeout_s: float) -> None:
-        """Delete a provider's wrap. Leader only.
+        """Remove an auto-unseal provider and its encrypted copy of the root key. Leader only.
 
         Raises InvalidArgument for the Shamir seal, NotFound, Conflict, or an error of `propose`.
         """
@@ -138,7 +141,10 @@ class ProviderWraps:
         await self._store(providers.without(name), (Precondition(PROVIDERS_KEY, revision),), timeout_s=timeout_s)
 
     async def recover(self, record: ProviderRecord) -> bytes:
-        """Return the root key in a provider's wrap, not yet verified against the keyring. Raises ProviderError."""
+        """Decrypt the root key with an auto-unseal provider, without verifying it against the keyring.
+
+        Raises ProviderError.
+        """
         wrapping_key, binding = await self._wrapping_key(record)
         return envelope.unseal(record.wrap, wrapping_key, binding)
 
@@ -207,7 +213,10 @@ class ProviderWraps:
             )
 
     async def _sealed_key(self, parameters: Mapping[str, str], binding: Binding) -> tuple[bytes, bytes]:
-        """Return a new wrapping key and the provider's wrap of it, after a round-trip test. Raises ProviderError."""
+        """Return a new random key for encrypting the root key, and that key as the provider encrypted it.
+
+        Verifies that the provider can decrypt it again. Raises ProviderError.
+        """
         wrapping_key = self._runtime.random_bytes(KEY_BYTES)
         sealed_key = await self._call("wrap", wrapping_key, parameters, binding)
         if not 0 < len(sealed_key) <= envelope.SEALED_BYTES_MAX:
