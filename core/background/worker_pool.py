@@ -11,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
+from holdfast.core.plugin.context import run_without_thread
 from holdfast.proto.errors import Overloaded
 
 T = TypeVar("T")
@@ -117,7 +118,8 @@ class Memo:
         """Run `function(*args)` in the pool, or return its memoized result. Implements `Compute`."""
         key = (function, *args)
         if key not in self._results:
-            self._results[key] = await self._workers.run(function, *args)
+            direct = function is run_without_thread
+            self._results[key] = function(*args) if direct else await self._workers.run(function, *args)
         result: T = self._results[key]
         return result
 

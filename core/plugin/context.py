@@ -30,6 +30,14 @@ class Compute(Protocol):
         ...
 
 
+def run_without_thread(function: Callable[..., T], /, *args: Any) -> T:
+    """Mark a call that costs less than a switch to a thread: `await ctx.compute(run_without_thread, function, ...)`.
+
+    The call runs on the event loop. It is still memoized, so a repeated handler gets the same random result.
+    """
+    return function(*args)
+
+
 async def inline(function: Callable[..., T], /, *args: Any) -> T:
     """Implement Compute by calling the function directly, without memoization."""
     return function(*args)

@@ -10,6 +10,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
+from holdfast.core.plugin.context import run_without_thread
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, name_constraints, records
 from holdfast.engines.pki.ca_certificates import parse_ca
@@ -72,7 +73,10 @@ async def sign_and_store(
         pss=role.use_pss,
     )
     ca = parse_ca(issuer.certificate)
-    certificate = sign(plan, authority) if ca.fast_key else await ctx.compute(sign, plan, authority)
+    if ca.fast_key:
+        certificate = await ctx.compute(run_without_thread, sign, plan, authority)
+    else:
+        certificate = await ctx.compute(sign, plan, authority)
     name_constraints.check(certificate, issuer.chain)
     if not role.no_store:
         record = Certificate(

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.folder import Folder
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
@@ -91,7 +92,7 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
         role, names.parse_requested_sans(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"]
     )
     if keys.is_fast(role.key_type, role.key_bits):
-        private = keys.generate(role.key_type, role.key_bits)
+        private = await ctx.compute(run_without_thread, keys.generate, role.key_type, role.key_bits)
     else:
         private = await ctx.compute(keys.generate, role.key_type, role.key_bits)
     plan = CertificateTemplate(public=keys.public_der(private), subject=names.subject(role, data, cn), names=sans)
