@@ -107,9 +107,7 @@ class Entries:
             del self._kept[key]
 
     def confirm(self, mount: str, paths: Container[str], from_s: float, current_s: float) -> None:
-        """Extend the freshness of cached secrets to `current_s`, as a watch has reported all their changes since
-        `from_s`.
-        """
+        """Mark cached secrets as fresh at `current_s`, since a watch has reported all their changes from `from_s`."""
         for key, entry in self._kept.items():
             if key.mount == mount and key.path in paths:
                 entry.watched |= entry.as_of_s >= from_s

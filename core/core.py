@@ -670,9 +670,7 @@ class Core:
         return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
 
     def _accept(self, request: Request, deadline: Deadline | None = None) -> Call:
-        """Validate a request and create the object that tracks its processing. deadline: overrides the request's
-        timeout.
-        """
+        """Validate a request and create the object that tracks it. deadline: overrides the request's timeout."""
         canonical(request.namespace)
         split(request.path, request.operation)
         request_data.check(request)

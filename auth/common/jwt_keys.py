@@ -62,9 +62,7 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProviderThrottles:
-    """This node's rate limiters for requests to the JWT or OIDC provider. They are reset when the configuration
-    changes.
-    """
+    """This node's rate limiters for requests to the JWT or OIDC provider. A configuration change resets them."""
 
     def __init__(self, record: bytes | None) -> None:  # noqa: ARG002  (what `StorageView.parsed` gives)
         self.keys: defaultdict[str, ThrottledCall] = defaultdict(ThrottledCall)

@@ -115,8 +115,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
     def about_others(self) -> Sequence[bytes]:
-        """Return the entry's encoded request fields as a template, with gaps for the request ID, path and client
-        address.
+        """Return the encoded request fields as a template, with gaps for the request ID, path and client address.
 
         Audit entries that differ only in those three values reuse the template.
         """

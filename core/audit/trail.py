@@ -87,9 +87,7 @@ class AuditTrail:
         self.network_rule = ""
         """The network rule whose staged (report-only) address list would have denied the request."""
         self.effects: tuple[tuple[str, str], ...] = ()
-        """The operations that the request performs besides that of its own path, each as a name and its canonical API
-        path.
-        """
+        """The name and main API path of each operation that the request performs besides that of its own path."""
         self.approved: AuditTrail | None = None
         """If this request executes an approved request, the audit trail of that request, which gets the same outcome.
         """
@@ -198,17 +196,13 @@ class AuditTrail:
                 self._deciding = self._broker.begin((self._like.encode(),))
 
     def abandoned(self) -> None:
-        """Write the pending request entry (allowed or denied) of a cancelled request, which will have no response
-        entry.
-        """
+        """Write the pending audit entry (allowed or denied) of a cancelled request, which gets no response entry."""
         if self._noted is not None and self._broker is not None:
             self._broker.begin((self._noted.encode(),))
             self._noted, self._decided = None, True
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
-        """Write the response's audit entry, and wait for the request's entry if it is still in flight. Raises
-        AuditFailed.
-        """
+        """Write the response's audit entry, and wait for the request's if it is in flight. Raises AuditFailed."""
         if response is not None:
             response = await self.prehash(response)
         begun = self.begin_outcome(response=response, error=error)

@@ -43,9 +43,7 @@ class RemovedMounts(Protocol):
         ...
 
     def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
-        """On the primary: return whether a secondary may still have leases from mounts removed up to a storage
-        revision.
-        """
+        """On the primary: return whether a secondary may still have leases from mounts removed up to a revision."""
         ...
 
 

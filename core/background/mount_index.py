@@ -19,8 +19,7 @@ from holdfast.storage.transaction import Transaction
 
 @dataclass(frozen=True, eq=False)
 class Tables:
-    """A snapshot of all namespaces and mount tables. A change produces a new object, so jobs compare snapshots with
-    `is`.
+    """A snapshot of all namespaces and mount tables. Each change produces a new object, so `is` detects changes.
 
     scopes: all namespaces in path order, the root first.
     mounts: the mount table of each namespace that this cluster has data for.
@@ -94,9 +93,7 @@ class MountIndex:
         return barrier, self._consensus.leader_term(), [record and record.revision for record in records]
 
     async def _load(self, known: Tables | None) -> Tables:
-        """Read the namespace and mount tables that are new or have changed, watching each storage key before reading
-        it.
-        """
+        """Read the new or changed namespace and mount tables, watching each storage key before reading it."""
         txn = Transaction(self._consensus, self._barrier())
         changed, self._changed = self._changed, set()
         namespaces_key = txn.physical(TABLE_PATH)

@@ -36,8 +36,7 @@ class WorkSet(Generic[T]):
         self._active = {item: None for item in items if item not in self._idle}
 
     async def is_idle(self, txn: Transaction, item: T, folders: Sequence[str]) -> bool:
-        """Return whether a mount's or namespace's work folders are all empty, and if so, stop treating it as having
-        work.
+        """Return whether a mount's or namespace's work folders are all empty, and if so, mark it as idle.
 
         folders: full storage paths.
         """

@@ -168,9 +168,7 @@ class ExpirationManager:
         return more
 
     def _work_marker(self) -> tuple[int, int | None, int]:
-        """Return a value that changes only when new lease work can appear: on a write, a new Raft term or a new expiry
-        slot.
-        """
+        """Return a value that changes only when lease work can appear: on a write, a new Raft term or expiry slot."""
         return self._term, self._consensus.settled(()), int(self._runtime.now().timestamp()) // SLOT_S
 
     async def settle(self) -> None:

@@ -20,8 +20,9 @@ class RecordQueues:
         self._holders: dict[Call, bytes] = {}
 
     def contended_key(self, call: Call, batch: Batch) -> bytes | None:
-        """Return a storage key that `batch` writes and other requests are queued for, so this one must queue too; or
-        None.
+        """Return a storage key that `batch` writes and that other requests are queued for, or None.
+
+        This request must join that queue before it proposes the batch.
         """
         if not self._locks or call in self._holders:
             return None

@@ -198,9 +198,7 @@ class StoredPolicies:
         return txn.cached(("policies", scope.uuid, names), combine)
 
     async def _render(self, txn: Transaction, scope: Scope, names: tuple[str, ...], acl: Acl, subject: Subject) -> Acl:
-        """Return the combined rules of the named policies (`acl`), with templated paths rendered for a caller's
-        identity.
-        """
+        """Return the named policies' combined rules (`acl`), with templated paths rendered for a caller's identity."""
         patterns = acl.fill(subject)
         if not any(patterns):
             return acl
