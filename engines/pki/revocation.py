@@ -25,6 +25,7 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, keys, records
 from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
+from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Certificate, Issuer, Record
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -199,7 +200,7 @@ def _build_crl(
     algorithm: str,
 ) -> bytes:
     """Build and sign a CRL. `base` is the base CRL number for a delta CRL, or -1 for a complete CRL."""
-    ca_cert = x509.load_der_x509_certificate(issuer)
+    ca_cert = parse_ca(issuer)
     revoked = [
         x509.RevokedCertificateBuilder()
         .serial_number(int.from_bytes(serial))
@@ -212,7 +213,7 @@ def _build_crl(
         .issuer_name(ca_cert.subject)
         .last_update(datetime.fromtimestamp(begins - CLOCK_SKEW_S, UTC))
         .next_update(datetime.fromtimestamp(ends, UTC))
-        .add_extension(certificates.authority_id(ca_cert), critical=False)
+        .add_extension(ca_cert.authority_id, critical=False)
         .add_extension(x509.CRLNumber(number), critical=False)
     )
     if base >= 0:

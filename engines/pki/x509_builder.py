@@ -338,11 +338,6 @@ def _extensions(
     yield from _url_extensions(plan.urls)
 
 
-def authority_id(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
-    """Return the authority key identifier for certificates and CRLs that `signer` signs."""
-    return parse_ca(signer.public_bytes(Encoding.DER)).authority_id
-
-
 def _url_extensions(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
     """Yield the AIA, CRL distribution points and freshest CRL extensions."""
     kinds = (
