@@ -26,6 +26,7 @@ from holdfast.client import ClientConfig
 _SETUP_IN_FLIGHT = 128
 _SETUP_ATTEMPTS = 6
 _ELECTION_S = 60.0
+_CATCH_UP_S = 600.0
 _DOWNLOAD_S = 600.0
 
 
@@ -107,6 +108,16 @@ class HttpCluster:
                     return address
             time.sleep(0.1)
         raise ServerError(f"{self.name} had no leader for {_ELECTION_S:.0f} s")
+
+    def wait_for_voters(self) -> None:
+        """Wait until every node has caught up and become a voter. Raises ServerError."""
+        deadline = time.monotonic() + _CATCH_UP_S
+        while time.monotonic() < deadline:
+            servers = self.read("sys/storage/raft/configuration")["data"]["config"]["servers"]
+            if sum(server["voter"] for server in servers) == len(self.addresses):
+                return
+            time.sleep(0.5)
+        raise ServerError(f"some nodes of {self.name} did not become voters within {_CATCH_UP_S:.0f} s")
 
     def read_term(self) -> int:
         """Return the Raft term, which every election increases."""

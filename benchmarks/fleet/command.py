@@ -9,6 +9,7 @@ import os
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import Executor, ThreadPoolExecutor
 from pathlib import Path
 
 import click
@@ -98,13 +99,14 @@ def fleet(
     began = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
     with (
         tempfile.TemporaryDirectory(prefix="holdfast-bench-", dir=directory) as folder,
+        ThreadPoolExecutor() as threads,  # exits after the servers have stopped, which ends an interrupted load
         contextlib.ExitStack() as stack,
     ):
         machine = describe(Path(folder))
         try:
             fleet_targets = targets.read(targets_file, targets.FLEET)
             clusters = [_start(stack, spec, Path(folder) / str(n), nodes) for n, spec in enumerate(specs)]
-            servers, series = _measure(_load(clusters, size, seed), names or list(WORKLOADS), plan)
+            servers, series = _measure(_load(threads, clusters, size, seed), names or list(WORKLOADS), plan)
         except (targets.TargetsError, ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
@@ -123,24 +125,27 @@ def _start(stack: contextlib.ExitStack, text: str, folder: Path, nodes: int) -> 
         raise ServerError("the fleet benchmark starts its own servers: use holdfast, holdfast@COMMIT or vault")
     with _timed(f"{text}: start"):
         started = (
-            StartedVault(folder, nodes, audited=False)
+            StartedVault(folder, nodes, bulk_load=True)
             if spec.kind == "vault"
-            else StartedHoldfast(folder, nodes, spec.commit, audited=False)
+            else StartedHoldfast(folder, nodes, spec.commit, bulk_load=True)
         )
         stack.callback(started.close)
         return HttpCluster(started)
 
 
-def _load(clusters: Sequence[HttpCluster], size: FleetSize, seed: int) -> dict[str, Fleet]:
-    """Load a fleet into each cluster."""
+def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, seed: int) -> dict[str, Fleet]:
+    """Load a fleet into all clusters concurrently, because no single cluster keeps all cores busy."""
     with _timed("signing the JWTs"):
         identities = sign_identities(size.tokens)
-    fleets = {cluster.name: Fleet(cluster, size, identities, seed) for cluster in clusters}
-    for name, each in fleets.items():
-        for step, run_step in each.setup_steps().items():
-            with _timed(f"{name}: {step}", each.cluster.pids()):
+
+    def load(cluster: HttpCluster) -> Fleet:
+        loaded = Fleet(cluster, size, identities, seed)
+        for step, run_step in loaded.setup_steps().items():
+            with _timed(f"{cluster.name}: {step}", cluster.pids()):
                 run_step()
-    return fleets
+        return loaded
+
+    return {loaded.cluster.name: loaded for loaded in threads.map(load, clusters)}
 
 
 def _measure(fleets: dict[str, Fleet], names: Sequence[str], plan: Plan) -> tuple[list[ServerSummary], list[Series]]:
@@ -165,7 +170,7 @@ def _measure(fleets: dict[str, Fleet], names: Sequence[str], plan: Plan) -> tupl
 @contextlib.contextmanager
 def _timed(step: str, pids: Sequence[int] = ()) -> Iterator[None]:
     """Report the duration of a step, and the CPU time that the given processes and the load generator used for it."""
-    began_s, cpu_began_s = time.monotonic(), cpu_s(pids) + time.process_time()
+    began_s, cpu_began_s = time.monotonic(), cpu_s(pids) + time.thread_time()
     yield
-    cpu = f" ({cpu_s(pids) + time.process_time() - cpu_began_s:.1f} s of CPU time)" if pids else ""
+    cpu = f" ({cpu_s(pids) + time.thread_time() - cpu_began_s:.1f} s of CPU time)" if pids else ""
     click.echo(f"{step}: {time.monotonic() - began_s:.1f} s{cpu}", err=True)

@@ -101,13 +101,14 @@ class Fleet:
         self._random = Random(seed)  # shared by all rounds, so that no round repeats the cached requests of another
 
     def setup_steps(self) -> dict[str, Callable[[], None]]:
-        """Return the named steps that load the fleet, in order. Auditing comes late, since it slows loading."""
+        """Return the named steps that load the fleet, in order."""
         return {
             "policies and roles": self._create_applications,
             "secrets": self._write_secrets,
             "logins": self._log_in,
-            "audit device": self.cluster.started.enable_audit_log,
+            "complete cluster": self.cluster.started.finish_setup,
             "cache warm-up": self._warm_caches,
+            "voters": self.cluster.wait_for_voters,
         }
 
     def draw(self, count: int = 0, *, skewed: bool = False) -> Iterator[int]:

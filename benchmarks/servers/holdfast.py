@@ -77,8 +77,8 @@ class Holdfast:
 class StartedHoldfast(Holdfast):
     """A loopback cluster that is stopped after the benchmark. `admin` is a client configuration with the root token."""
 
-    def __init__(self, folder: Path, nodes: int, ref: str = "", *, audited: bool = True) -> None:
-        """Start the nodes, from the commit `ref` if it is given. audited: enable the audit log immediately."""
+    def __init__(self, folder: Path, nodes: int, ref: str = "", *, bulk_load: bool = False) -> None:
+        """Start the nodes, from the commit `ref` if it is given. bulk_load: the caller calls `finish_setup` later."""
         name = f"holdfast@{ref}" if ref else "holdfast"
         folder.mkdir(parents=True)
         self._folder = folder
@@ -93,8 +93,8 @@ class StartedHoldfast(Holdfast):
             self.admin = ClientConfig(
                 addresses=self.cluster.addresses, ca_file=self.cluster.ca_file, token=keys.root_token, timeout_s=120
             )
-            if audited:
-                self.enable_audit_log()
+            if not bulk_load:
+                self.finish_setup()
             super().__init__(name, self.admin, ())
         except (errors.HoldfastError, LocalClusterError) as error:
             self.close()
@@ -110,8 +110,8 @@ class StartedHoldfast(Holdfast):
         """Stop the nodes."""
         self.cluster.stop()
 
-    def enable_audit_log(self) -> None:
-        """Enable a file audit device."""
+    def finish_setup(self) -> None:
+        """Enable a file audit device, which would slow down a bulk load."""
         file = {"file_path": f"{self._folder.resolve()}/{{node_id}}-audit.log"}
         with Client(self.admin) as client:
             _Paths(client).write("sys/audit/file", {"type": "file", "options": file})

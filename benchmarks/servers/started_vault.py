@@ -25,8 +25,8 @@ _STOP_S = 10.0
 class StartedVault(VaultHttp):
     """A loopback Vault cluster that is stopped after the benchmark."""
 
-    def __init__(self, folder: Path, nodes: int, *, audited: bool = True) -> None:
-        """Start the nodes. audited: enable the audit log immediately."""
+    def __init__(self, folder: Path, nodes: int, *, bulk_load: bool = False) -> None:
+        """Start the nodes. bulk_load: only the first node serves until the caller calls `finish_setup`."""
         program = shutil.which(_COMMAND)
         if program is None:
             raise ServerError(f"there is no `{_COMMAND}` command in PATH to start a server from")
@@ -37,9 +37,9 @@ class StartedVault(VaultHttp):
         try:
             for node in self.cluster.nodes:
                 self._start(program, node)
-            self.root_token = token = self._form()
-            if audited:
-                self.enable_audit_log()
+            self.root_token = token = self._initialize()
+            if not bulk_load:
+                self.finish_setup()
             first = f"https://{self.cluster.nodes[0].api_address}"
             super().__init__(_COMMAND, first, token, self.cluster.ca_file, [process.pid for process in self._processes])
         except BaseException:
@@ -57,10 +57,18 @@ class StartedVault(VaultHttp):
                 process.kill()
                 process.wait()
 
-    def enable_audit_log(self) -> None:
-        """Enable a file audit device."""
+    def finish_setup(self) -> None:
+        """Join the other nodes and enable a file audit device. Both would slow down a bulk load."""
+        first, *others = self.cluster.nodes
+        leader = {"leader_api_addr": f"https://{first.api_address}", "leader_ca_cert": self.cluster.ca_file.read_text()}
+        for node in others:
+            self._done(node, "sys/storage/raft/join", leader)
+            self._done(node, "sys/unseal", self._share)  # returns before the node is unsealed
+        for node in others:
+            while self._done(node, "sys/seal-status")["sealed"]:
+                time.sleep(0.1)
         device = {"type": "file", "options": {"file_path": "audit.log"}}
-        self._done(self.cluster.nodes[0], "sys/audit/file", device, self.root_token)
+        self._done(first, "sys/audit/file", device, self.root_token)
 
     def _start(self, program: str, node: LocalNode) -> None:
         certificate = self.cluster.certs_dir.resolve() / node.node_id
@@ -93,18 +101,12 @@ class StartedVault(VaultHttp):
                 )
             )
 
-    def _form(self) -> str:
-        """Initialize the first node, join the others, and return the root token."""
-        first, *others = self.cluster.nodes
+    def _initialize(self) -> str:
+        """Initialize and unseal the first node, and return the root token."""
+        first = self.cluster.nodes[0]
         keys = self._done(first, "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        share = {"key": keys["keys"][0]}
-        self._done(first, "sys/unseal", share)
-        leader = {"leader_api_addr": f"https://{first.api_address}", "leader_ca_cert": self.cluster.ca_file.read_text()}
-        for node in others:
-            self._done(node, "sys/storage/raft/join", leader)
-            self._done(node, "sys/unseal", share)  # returns before the node is unsealed
-            while self._done(node, "sys/seal-status")["sealed"]:
-                time.sleep(0.1)
+        self._share = {"key": keys["keys"][0]}
+        self._done(first, "sys/unseal", self._share)
         self._done(first, "sys/mounts", token=keys["root_token"])  # waits until the first node is active
         return str(keys["root_token"])
 

@@ -24,8 +24,8 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, keys, records
 from holdfast.engines.pki import x509_builder as certificates
-from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
 from holdfast.engines.pki.ca_certificates import parse_ca
+from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
 from holdfast.engines.pki.records import Certificate, Issuer, Record
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
