@@ -62,7 +62,8 @@ class Fence:
             or not (limit_s := replication_state.stop_writes_after_s)
         ):
             return
-        if not replication_state.awaiting_secondary and self.alone_s() > limit_s:
+        bounded = replication_state.can_bound_loss() and not replication_state.awaiting_secondary
+        if bounded and self.alone_s() > limit_s:
             raise Unavailable(
                 "stop-writes-after has stopped this primary, because no secondary is known to have all writes that are"
                 f" older than {limit_s} s: {_SEE_STATUS}"

@@ -183,7 +183,8 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
     siblings: on a secondary, its primary's other secondaries, which become its own in a promotion.
     stop_writes_after_s: the fencing limit; 0 disables fencing. A secondary stores its primary's limit, and applies it
         when it is promoted.
-    awaiting_secondary: on a primary, no secondary has caught up since the promotion, so writes do not require one.
+    awaiting_secondary: on a primary, no secondary has caught up since the promotion or since it last had none, so
+        writes do not require one.
     superseded: set from the announcement of another cluster's promotion until this cluster follows it.
     promoting: on a secondary, a promotion has started and may still be rolling back a copy.
     requests_since_ms: the cluster time since which the request records are complete; 0 for always. A retry of an
@@ -248,6 +249,10 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
     def own_replicas(self) -> tuple[Secondary, ...]:
         """Return this cluster's DR secondaries."""
         return tuple(secondary for secondary in self.secondaries if secondary.mode is Mode.DR)
+
+    def can_bound_loss(self) -> bool:
+        """Return whether a secondary that counts for the loss bound of `stop-writes-after` is sent data."""
+        return any(secondary.id not in self.announce_to for secondary in self.own_replicas() or self.secondaries)
 
     def with_following(self, part: ReplicationState) -> ReplicationState:
         """Return a copy with `following` replaced."""

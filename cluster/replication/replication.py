@@ -72,7 +72,9 @@ class Replication:
         self.source = Source(raft, self.state_tracker, self.canaries, self.total, self.site, runtime)
         self.fence = Fence(self.state_tracker, self.source, runtime)
         self.receiver = Receiver(raft, network, self.state_tracker, self.total, runtime)
-        self.reporter = Reporter(raft, self.receiver, self.state_tracker, self.site, self._reported, runtime)
+        self.reporter = Reporter(
+            raft, self.receiver, self.source, self.state_tracker, self.site, self._reported, runtime
+        )
         self.transitions = Transitions(raft, self.state_tracker, self.receiver, self.reporter, runtime)
         loops = {
             "replication": self.receiver.step,

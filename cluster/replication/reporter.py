@@ -6,14 +6,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import wire
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.records import Site
+from holdfast.cluster.replication.records import Bookmark, Site
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
+from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.runtime import Runtime
 
@@ -27,6 +29,15 @@ OnReported = Callable[[wire.Reported], Awaitable[None]]
 """Called with the primary's response to a report."""
 
 
+@dataclass(frozen=True)
+class _Checkpoint:
+    """A revision of the primary's epoch, and the revision of this cluster that includes it."""
+
+    epoch: str = ""
+    primary_revision: int = 0
+    own_revision: int = 0
+
+
 class Reporter:
     """Sends a secondary's status reports to its primary. site: returns this cluster's description."""
 
@@ -34,6 +45,7 @@ class Reporter:
         self,
         raft: RaftNode,
         receiver: Receiver,
+        source: Source,
         state_tracker: ReplicationStateTracker,
         site: Callable[[], Site],
         on_reported: OnReported,
@@ -41,6 +53,7 @@ class Reporter:
     ) -> None:
         self._raft = raft
         self._receiver = receiver
+        self._source = source
         self._state_tracker = state_tracker
         self._site = site
         self._on_reported = on_reported
@@ -49,6 +62,7 @@ class Reporter:
         self._in_flight: dict[str, asyncio.Task[wire.Reported | None]] = {}
         self._last_s = runtime.monotonic()
         self._silent_until_s = float("-inf")
+        self._heirs_reached = self._heirs_next = _Checkpoint()
         self.released: wire.Released | None = None
         self.supported_level = 0
         """The highest feature level that this cluster and its own secondaries support; 0 while that is unknown."""
@@ -71,6 +85,7 @@ class Reporter:
             bookmark, progress = self._receiver.current, self._receiver.progress
             if bookmark is not None and not bookmark.whole:
                 bookmark = None  # a promotion would roll back to an earlier position
+            heirs = () if current is replication_state else tuple(one.site for one in current.secondaries)
             report = wire.Report(
                 secondary=replication_state.secondary_id,
                 epochs=replication_state.epochs,
@@ -82,13 +97,24 @@ class Reporter:
                 canary=self._receiver.canary,
                 released=self.released,
                 supported_level=self.supported_level,
-                heirs=() if current is replication_state else tuple(one.site for one in current.secondaries),
+                heirs=heirs,
+                heirs_revision=self._track_heirs(bookmark) if heirs else None,
             )
             responses = await self._report_to_all(primary, report)
             newest = max(responses, key=lambda one: one.head, default=None)
             if newest is not None:
                 await self._on_reported(newest)
         return max(0.0, EVERY_S - (self._runtime.monotonic() - now_s))
+
+    def _track_heirs(self, bookmark: Bookmark | None) -> int:
+        """Return a revision of the primary that all of this cluster's DR secondaries have reached. They report
+        revisions of this cluster, so checkpoints translate between the two."""
+        if bookmark is None:
+            return 0
+        if self._source.replicated_revision() >= self._heirs_next.own_revision:
+            self._heirs_reached = self._heirs_next
+            self._heirs_next = _Checkpoint(bookmark.epoch, bookmark.revision, self._raft.state.last_revision)
+        return self._heirs_reached.primary_revision if self._heirs_reached.epoch == bookmark.epoch else 0
 
     async def _report_to_all(self, primary: RemotePrimary, report: wire.Report) -> list[wire.Reported]:
         """Report to all nodes, and return the responses that arrive in time. A slow node is skipped until its request

@@ -256,13 +256,13 @@ class Source:
         )
 
     def replicated_revision(self) -> int:
-        """The revision that all secondaries are known to have reached."""
+        """The revision that all secondaries, and their own DR secondaries, are known to have reached."""
         replication_state = self._state_tracker.current
         reports = [
             self.heard.get(secondary.id)
             for secondary in (() if replication_state is None else replication_state.secondaries)
         ]
-        revisions = (0 if heard is None else heard.report.revision for heard in reports)
+        revisions = (0 if heard is None else _reached_revision(heard.report) for heard in reports)
         return min(revisions, default=self._raft.state.last_revision)
 
     def _known(self, name: str, caller: str) -> tuple[ReplicationState, Secondary]:
@@ -343,6 +343,10 @@ def check_secondary_level(supported_level: int, level: FeatureLevel) -> None:
             f"the primary is at feature level {level:d}, and the secondary supports only level {supported_level}:"
             " upgrade all nodes of the secondary"
         )
+
+
+def _reached_revision(report: wire.Report) -> int:
+    return report.revision if report.heirs_revision is None else min(report.revision, report.heirs_revision)
 
 
 def _no_primary() -> FailedPrecondition:

@@ -77,6 +77,9 @@ class ReplicationStateWriter:
 
     async def _store(self, replication_state: ReplicationState, more: Batch | None = None) -> ReplicationState:
         more = more or Batch()
+        fences = replication_state.role is Role.PRIMARY and replication_state.stop_writes_after_s
+        if fences and not replication_state.can_bound_loss():  # the first copy of the next secondary must not stop it
+            replication_state = replace(replication_state, awaiting_secondary=True)
         await self._commit(replace(more, puts=(Put(REPLICATION_STATE_KEY, encode(replication_state)), *more.puts)))
         return replication_state
 

@@ -5,7 +5,8 @@ operator can list and re-apply it. Records are retained as ciphertext, with the 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import hashlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 
 import msgspec
 
@@ -35,7 +36,8 @@ class UnsentPart(msgspec.Struct, frozen=True):
 
     epoch: the epoch in which the data was written.
     keyring: the keyring record at the time.
-    fork: None in a part that 0.2.0 wrote."""
+    fork: None in a part that 0.2.0 wrote.
+    digest: of all data that was retained together with this part; empty in a part that 0.2.0 wrote."""
 
     epoch: str
     at_ms: int
@@ -43,6 +45,7 @@ class UnsentPart(msgspec.Struct, frozen=True):
     records: tuple[Stored, ...]
     deletions: tuple[Deletion, ...] = ()
     fork: Fork | None = None
+    digest: bytes = b""
 
 
 async def retain_unsent(
@@ -56,19 +59,23 @@ async def retain_unsent(
     write: Callable[[Sequence[Put]], Awaitable[None]],
 ) -> int:
     """Retain the records and deletions between two keys that the other side of a fork lacks, and return their number.
-    Idempotent, so it can be repeated after a crash."""
+    Idempotent, so it can be repeated after a crash. A cluster can meet the same fork again with other data, which is
+    then retained separately."""
     keyring = state.get(KEYRING_KEY)
     assert keyring is not None, "a cluster that replicates has keys"
-    earlier = {(part.epoch, part.fork): number for number, part in _numbered(state)}
-    number = earlier.get((epoch, fork), max(earlier.values(), default=0) + 1)
-    received = Extent(chosen=Filter(without=fork.gaps))
+    hasher = hashlib.blake2b(digest_size=16)
+    async for change in _find_unsent(state, fork, first, end):
+        hasher.update(msgspec.msgpack.encode(change))
+    digest = hasher.digest()
+    earlier = {(part.epoch, part.fork, part.digest): number for number, part in _numbered(state)}
+    number = earlier.get((epoch, fork, digest), max(earlier.values(), default=0) + 1)
     records: list[Stored] = []
     deletions: list[Deletion] = []
     size, count, position = 0, 0, 0
 
     async def flush() -> None:
         nonlocal size, position
-        part = UnsentPart(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork)
+        part = UnsentPart(epoch, now_ms, keyring.value, tuple(records), tuple(deletions), fork, digest)
         await write([Put(cluster_key(_NAME.format(number, position)), msgspec.msgpack.encode(part))])
         records.clear()
         deletions.clear()
@@ -80,19 +87,32 @@ async def retain_unsent(
             await flush()
         size, count = size + length + _ENTRY_OVERHEAD_BYTES, count + 1
 
+    async for change in _find_unsent(state, fork, first, end):
+        if isinstance(change, Deletion):
+            await reserve(len(change.key))
+            deletions.append(change)
+        else:
+            await reserve(sum(map(len, change)))
+            records.append(change)
+    if size:
+        await flush()
+    return count
+
+
+async def _find_unsent(
+    state: StateMachine, fork: Fork, first: bytes, end: bytes | None
+) -> AsyncIterator[Stored | Deletion]:
+    """Yield the records and deletions between two keys that the other side of a fork lacks."""
+    received = Extent(chosen=Filter(without=fork.gaps))
     for scanned, (key, stored) in enumerate(state.stored_between(first, end)):
         if scanned % READ_AT_ONCE == 0:
             await asyncio.sleep(0)  # yield to the event loop
         if state.revision_of(stored) > fork.after or not received.has(key):
-            await reserve(len(key) + len(stored))
-            records.append((key, stored))
-    for deletion in deletions_after(state, fork.after):
-        if first <= deletion.key and (end is None or deletion.key < end):
-            await reserve(len(deletion.key))
-            deletions.append(deletion)
-    if size:
-        await flush()
-    return count
+            yield key, stored
+    for deletion in deletions_after(state, 0 if fork.gaps else fork.after):
+        in_range = first <= deletion.key and (end is None or deletion.key < end)
+        if in_range and (deletion.revision > fork.after or not received.has(deletion.key)):
+            yield deletion
 
 
 def kept(state: StateMachine) -> Iterator[UnsentPart]:

@@ -192,6 +192,7 @@ class Report(msgspec.Struct, frozen=True):
     canary: the latest canary that the secondary has.
     supported_level: the highest feature level that all its nodes and its own secondaries support; 0 if that is unknown.
         Release 0.2.0 omits it.
+    heirs_revision: the primary's revision that all heirs have reached; None if there are none, and from 0.2.0.
     """
 
     secondary: str
@@ -206,6 +207,7 @@ class Report(msgspec.Struct, frozen=True):
     canary: Canary | None = None
     released: Released | None = None
     supported_level: int = FeatureLevel.V0_2.value
+    heirs_revision: Count | None = None
 
 
 class Reported(msgspec.Struct, frozen=True):

@@ -62,13 +62,13 @@ async def open_retained(
 ) -> AsyncIterator[list[Retained]]:
     """Provide the unreplicated data of each promotion, oldest first. Values are readable until the context exits."""
     barriers: dict[bytes, Barrier] = {}
-    by_fork: dict[tuple[str, Fork], Retained] = {}
+    by_fork: dict[tuple[str, Fork, bytes], Retained] = {}
     try:
         for part in parts:
             if part.keyring not in barriers:
                 barriers[part.keyring] = Barrier(open_keyring(part.keyring), bytes)
             barrier, fork = barriers[part.keyring], part.fork or _UNKNOWN_FORK
-            entries = by_fork.setdefault((part.epoch, fork), Retained(part.epoch, fork)).entries
+            entries = by_fork.setdefault((part.epoch, fork, part.digest), Retained(part.epoch, fork)).entries
             for key, stored in part.records:
                 revision = int.from_bytes(stored[:_REVISION_BYTES], "big")
                 entries[_path(barrier, key)] = Entry(key, revision, stored[_REVISION_BYTES:], barrier)

@@ -236,3 +236,42 @@ async def test_the_key_rotation_policy_survives_failover_also_if_0_2_0_stored_it
         await asyncio.sleep(5)
         policy = await key_policy.load(Transaction(paris.raft, paris.seal.barrier))
         assert policy.interval_s == 7200
+
+
+@virtual
+async def test_a_primary_accepts_writes_from_the_revocation_of_its_last_secondary_until_the_next_has_caught_up() -> (
+    None
+):
+    async with clusters("A", "B", "C") as (a, b, c):
+        await copy(b, a)
+        transitions = (await a.leading()).transitions
+        await transitions.stop_writes_after(10)
+        a.world.cut = {frozenset("AB"), frozenset("AC")}
+        await asyncio.sleep(15)
+        with pytest.raises(Unavailable, match="stop-writes-after"):
+            await a.write("x", b"1")
+        await transitions.revoke("B")
+        await a.write("x", b"2")
+        await follow(c, a)
+        await a.write("x", b"3")
+        a.world.cut = set()
+        await asyncio.sleep(10)
+        a.world.cut = {frozenset("AC")}
+        await asyncio.sleep(15)
+        with pytest.raises(Unavailable, match="older than 10 s"):
+            await a.write("x", b"4")
+
+
+@virtual
+async def test_a_lost_old_primary_does_not_fence_the_promoted_cluster_after_its_other_secondary_is_revoked() -> None:
+    async with keyed_clusters("london", "paris", "berlin") as (london, paris, berlin):
+        for secondary in (paris, berlin):
+            await secondary.follow(london)
+        await set_fence(london, paris)
+        await asyncio.sleep(3)  # reports name the siblings
+        london.disconnect(paris)
+        await paris.promote()
+        await until(lambda: not standing_of(paris).awaiting_secondary, "berlin has caught up")
+        await paris.parts["a"].transitions.revoke(standing_of(berlin).secondary_id)
+        await asyncio.sleep(15)  # longer than the limit
+        await write(paris)

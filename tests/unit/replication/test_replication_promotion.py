@@ -1,6 +1,7 @@
 """Promotion destroys nothing. In virtual time, without keys."""
 
 import asyncio
+from collections.abc import Sequence
 from functools import partial
 
 import msgspec
@@ -320,3 +321,71 @@ async def test_a_superseded_primary_does_not_prune_the_deletion_journal_before_i
             await old.transitions.superseded(b.parts["a"].site(), standing.epochs, "A")
             await asyncio.sleep(3 * deletions.PRUNE_EVERY_S)
         await until(lambda: retained(a) == {secret_key("x"): None}, "the deletion is retained")
+
+
+@virtual
+async def test_retained_data_survives_when_a_cluster_meets_the_same_fork_again() -> None:
+    async with clusters("L", "P", "R") as (london, paris, rome):
+        await filter_payments(rome, london)
+        await copy(paris, london)
+        london.world.cut = {frozenset("LP"), frozenset("LR"), frozenset("PR")}
+        await asyncio.sleep(2)
+        await delete(london, "common")
+        local = Put(b"l" + secret_key("token")[1:], b"1")
+        await (await london.leader()).propose(Batch(puts=(local,)), timeout_s=10)
+        at_rome = await (await rome.leading()).transitions.promote(PERFORMANCE, force=False)
+        at_paris = await (await paris.leading()).transitions.promote(force=False)
+        transitions = (await london.leading()).transitions
+        await transitions.superseded(rome.parts["a"].site(), at_rome.epochs, "L", PERFORMANCE)
+        await transitions.retain_unsent()
+        await transitions.superseded(paris.parts["a"].site(), at_paris.epochs, "L")
+        await transitions.follow(rome.parts["a"].site(), at_rome.epochs, "L", Batch())
+        assert retained(london) == {PAYMENTS: b"only copy", secret_key("common"): None, local.key: b"1"}
+
+
+@virtual
+async def test_repeating_a_retention_adds_nothing() -> None:
+    async with clusters("A") as (a,):
+        await a.write("x", b"1")
+        node = await a.leader()
+
+        async def write(puts: Sequence[Put]) -> None:
+            await node.propose(Batch(puts=tuple(puts)), timeout_s=10)
+
+        for now_ms in (1, 2):
+            await unsent.retain_unsent(
+                node.state, epoch="a", fork=epochs.Fork("b", 0), first=b"s", end=None, now_ms=now_ms, write=write
+            )
+        assert len(list(unsent.kept(node.state))) == 1
+
+
+@virtual
+async def test_a_deletion_that_a_filter_withheld_from_the_promoted_cluster_is_retained() -> None:
+    async with clusters("L", "P", "R") as (london, paris, rome):
+        await filter_payments(rome, london)
+        await copy(paris, london)
+        london.world.cut = {frozenset("LP")}  # paris keeps the record, and may be promoted too
+        await asyncio.sleep(2)
+        await delete(london, "payments")
+        await london.write("later", b"1")
+        await until(lambda: has(rome, "later"), "rome is past the deletion")
+        await (await rome.leading()).transitions.promote(PERFORMANCE, force=False)
+        await rome.write("new", b"1")
+        await until(lambda: has(london, "new"), "london follows")
+        assert retained(london) == {PAYMENTS: None}
+
+
+@virtual
+async def test_a_deletion_stays_in_the_journal_until_the_dr_secondary_of_a_performance_secondary_has_it() -> None:
+    async with clusters("L", "P", "R") as (london, paris, rome):
+        await filter_payments(rome, london)
+        await copy(paris, london)
+        london.world.cut = {frozenset("LP")}  # paris does not learn of the promotion, and may be promoted too
+        await (await rome.leading()).transitions.promote(PERFORMANCE, force=False)
+        await delete(rome, "common")
+        await asyncio.sleep(3 * deletions.PRUNE_EVERY_S)
+        assert not has(london, "common")
+        assert journaled(rome) == {secret_key("common")}
+        london.world.cut = set()
+        await until(lambda: not journaled(rome), "the journal is pruned")
+        assert not has(paris, "common")

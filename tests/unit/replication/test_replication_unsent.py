@@ -6,6 +6,7 @@ import secrets
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from support.core_node import CoreNode, settled
 
 from holdfast.cluster.raft.consensus import Applied
@@ -316,3 +317,15 @@ async def test_the_list_is_paginated_and_the_skipped_changes_are_limited(monkeyp
     monkeypatch.setattr("holdfast.server.replication.unsent.service.LISTED_MAX", 2)
     result = await sites.unsent.apply("secret")
     assert (len(result.skipped), result.skipped_count) == (2, 3)
+
+
+async def test_two_retentions_at_the_same_fork_are_both_listed() -> None:
+    sites = await Failover.start()
+    await sites.promote()
+    parts: list[UnsentPart] = []
+    for value in ("first", "second"):
+        await sites.london.ask("update", "sys/policies/acl/app", {"policy": f"# {value}\n{POLICY['policy']}"})
+        parts += [replace(part, digest=value.encode()) for part in sites.parts()]
+    sites.parts = lambda: parts  # type: ignore[method-assign]
+    changes = (await sites.unsent.list_changes("sys/policies/acl/app")).changes
+    assert [change["action"] for change in changes] == ["write", "write"]
