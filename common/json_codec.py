@@ -53,7 +53,7 @@ _THREAD = _ThreadState()
 
 
 def share_gil() -> None:
-    """Make the calling thread avoid long calls into C from now on."""
+    """Make this thread's JSON work avoid long calls into C from now on, so that the event loop can get the GIL."""
     _THREAD.shares_gil = True
 
 
@@ -160,8 +160,11 @@ def _ascii_only(parse: Callable[[str], Any]) -> Callable[[str], Any]:
 
 
 def _fast_encoder() -> tuple[Callable[[object], bytes], frozenset[type]]:
-    """An encoder in C, and the scalar types that it writes as `_Form` does. It raises ValueError for a lone surrogate,
-    for an integer of over 4,300 digits and for a spelled number beyond the range of a double."""
+    """Return a JSON encoder written in C, and the scalar types that it encodes exactly like the Python encoder.
+
+    The encoder raises ValueError for a lone surrogate, for an integer of over 4,300 digits and for a number whose
+    original text is beyond the range of a double.
+    """
     scalars = frozenset[type]({str, bool, type(None)})
     try:
         import msgspec  # installed on nodes, but optional for clients

@@ -28,8 +28,9 @@ are connecting at that moment.
 """
 
 OFTEN, OFTEN_S, CALM_S = 10, 600.0, 60.0
-"""After OFTEN changes within OFTEN_S seconds, wait CALM_S seconds, because role changes in one namespace affect the
-clients of all namespaces.
+"""After OFTEN changes to the trusted client CAs within OFTEN_S seconds, the next change waits CALM_S seconds.
+
+Each change drops connecting clients, so role changes in one namespace affect the clients of all namespaces.
 """
 
 NAMES_BYTES_MAX = 32_768
@@ -70,7 +71,9 @@ class ClientTrust:
         self._tables: frozenset[bytes] = frozenset()
         self._mounts: tuple[bytes, ...] = ()
         self._applied_meanwhile: set[bytes] | None = None
-        """The keys that changed during a step, which does not know yet which keys it depends on."""
+        """The storage keys that changed while the trusted CAs were being recomputed, before their dependencies are
+        known.
+        """
         self._changed = asyncio.Event()
         self._changed.set()
         consensus.subscribe(self._applied)

@@ -119,7 +119,7 @@ class LogConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 GRACE_S_MIN, GRACE_S_MAX = 1.0, 86400.0
-"""The bounds of `seal.quorum_loss_grace`. A failover must not seal anything: see `GRACE_ELECTION_TIMEOUTS`."""
+"""The bounds of `seal.quorum_loss_grace`, in seconds. It must outlast a leader election, or nodes would seal."""
 
 CHECK_INTERVAL_S_MIN, CHECK_INTERVAL_S_MAX = 1.0, 3600.0
 """The bounds of `seal.provider_check_interval`."""
@@ -265,12 +265,17 @@ def longest_ttl_s(config: NodeConfig) -> int:
 
 
 def election_timeout_limit_s(seal: SealSettings) -> float:
-    """Return the longest election timeout that the seal's grace allows. Raises ValueError for an invalid grace."""
+    """Return the longest election timeout that `seal.quorum_loss_grace` allows. Raises ValueError if
+    that is invalid.
+    """
     return seal.grace_s / GRACE_ELECTION_TIMEOUTS if seal.seal_on_quorum_loss else ELECTION_TIMEOUT_S_MAX
 
 
 def election_timeout_s(config: NodeConfig) -> float:
-    """Return `raft.election_timeout` in seconds; a short grace lowers the default. Raises ValueError if invalid."""
+    """Return `raft.election_timeout` in seconds. Raises ValueError if it is invalid.
+
+    A short `seal.quorum_loss_grace` lowers the default.
+    """
     if config.raft.election_timeout is None:
         return min(ELECTION_TIMEOUT_S_DEFAULT, election_timeout_limit_s(config.seal))
     return seconds(config.raft.election_timeout)

@@ -126,7 +126,10 @@ class Worker:
         return {"samples": samples, "failures": failures, "wall_s": time.monotonic() - began}
 
     async def _probe(self, seconds: float, gone: str) -> float | None:
-        """Return when this node first acknowledged a write; None if another became leader or `seconds` passed."""
+        """Measure a failover: retry a write, and return the time at which this node first acknowledged it.
+
+        Return None if another node replaced the failed leader `gone`, or `seconds` passed.
+        """
         value = secrets.token_bytes(64)
         until = time.monotonic() + seconds
         while time.monotonic() < until:

@@ -22,7 +22,10 @@ from holdfast.storage.decoding import MALFORMED
 
 CORE_REQUEST = "core.request"
 CORE_ACTION = "core.action"
-"""Actions use a separate call name, so that an older node rejects them as unimplemented."""
+"""The peer call that forwards operator requests (`sys/` actions) to the leader.
+
+It differs from the call for ordinary requests, so that an older node rejects them as unimplemented.
+"""
 
 ANSWER_MARGIN_S = 0.5
 """Extra time that the caller waits beyond the callee's timeout, so that it receives the callee's result."""
@@ -53,7 +56,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 _AS_IT_IS = tuple(name for name in _ForwardedRequest.__struct_fields__ if name != "data")
-"""The fields that are copied unchanged between Request and the envelope."""
+"""The fields of a Request that are copied unchanged into the message that forwards it to the leader."""
 
 
 def encode_request(request: Request) -> bytes:

@@ -16,7 +16,7 @@ YOUNG_INTERVAL_S = 0.2
 """The time between collections of the young generations."""
 
 HEAP_CHECK_INTERVALS = 50
-"""The number of those collections between two checks of the heap's size."""
+"""The number of young-generation collections between two checks of the heap's size."""
 
 _YOUNG_OBJECTS_MAX = 20_000
 """The growth of the young generation that starts a collection between two timer ticks."""

@@ -21,10 +21,11 @@ FORMAT = 1
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The contents of the identity file.
+    """The contents of a data folder's identity file.
 
-    left_behind: the lineage (hexadecimal) with which the cluster continued without this node; otherwise empty.
-    throwaway: whether the folder was created for a throw-away cluster (see `ChaosSettings`).
+    left_behind: if the cluster was recovered from quorum loss without this node, the ids of its recoveries in
+        hexadecimal; otherwise empty.
+    throwaway: whether the folder was created for a disposable test cluster (see `ChaosSettings`).
     """
 
     format: int = FORMAT

@@ -16,7 +16,7 @@ from holdfast.storage.decoding import MALFORMED
 _MEMBERS, _STEP_DOWN = "sys/storage/raft/configuration", "sys/step-down"
 
 CALLS = {_MEMBERS: "raft.list-peers", _STEP_DOWN: "sys.step-down"}
-"""The 0.1.0 peer call name for each path."""
+"""For each `sys/` path that release 0.1.0 forwards with a dedicated peer call, the name of that call."""
 
 
 def order(request: Request) -> bytes:

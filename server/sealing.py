@@ -32,8 +32,8 @@ class Sealing:
 
     event: records an audit event, given its name and fields.
     trusts: returns whether a member may receive the root key.
-    config_file: the node.yaml from which provider credentials are reloaded.
-    memory: passed to ProviderProcesses.
+    config_file: the node.yaml from which auto-unseal provider credentials are reloaded.
+    memory: the file that persists the digests of rejected provider credentials across restarts.
     """
 
     def __init__(

@@ -71,7 +71,9 @@ class Barrier:
 
     @property
     def fence(self) -> Precondition | None:
-        """The precondition that every batch encrypted with this barrier must carry."""
+        """The keyring's revision as a precondition. Every batch carries it, so a write under a replaced keyring
+        conflicts.
+        """
         return self._fence
 
     @property
@@ -120,12 +122,14 @@ class Barrier:
         return self._derive(cipher, path)
 
     def segment(self, parent_key: bytes, name: str) -> bytes:
-        """Return the framed segment of a name directly below a physical key. Raises InvalidArgument."""
+        """Encrypt one path component below a storage key, and return it with its length prefix. Raises
+        InvalidArgument.
+        """
         paths.check_name(name)
         return names.encrypt_segment(self._keyring.name_cipher(), parent_key, name)
 
     def open_segment(self, parent_key: bytes, segment: bytes) -> str:
-        """Decrypt the name in a framed segment below a physical key. Raises Corruption."""
+        """Decrypt one length-prefixed path component below a storage key. Raises Corruption."""
         return names.decrypt_segment(self._keyring.name_cipher(), parent_key, segment)
 
     def open_segments(self, parent_key: bytes, segments: Sequence[bytes]) -> list[str]:
@@ -150,9 +154,9 @@ class Barrier:
         return envelope.encrypt(keyring.cipher(term), term, self._random_bytes(envelope.NONCE_BYTES), key, plaintext)
 
     def decrypt(self, key: bytes, sealed: bytes) -> bytes:
-        """Decrypt the envelope stored at the physical key `key`, with a current or a retained key.
+        """Decrypt the value stored at the storage key `key`, with the current keyring or a replaced one that was saved.
 
-        Raise Corruption if it is not an envelope, and UnknownTerm (see `refresh`) if no key decrypts it.
+        Raise Corruption if the value is malformed, and UnknownTerm (see `refresh`) if no key decrypts it.
         """
         keyring = self._keyring
         keyring.name_cipher()  # raises Sealed on a closed barrier, whatever the input
@@ -167,9 +171,10 @@ class Barrier:
         raise UnknownTerm(message)
 
     def decrypt_current(self, key: bytes, sealed: bytes) -> bytes:
-        """Decrypt without retained keys. Use this for client input, for which a dropped key must stay unusable.
+        """Decrypt with the current keyring only, not with replaced keyrings that were saved for older records.
 
-        Raise Corruption if decryption fails, and UnknownTerm if the keyring lacks the term.
+        Use this for client input, for which a dropped key must stay unusable. Raise Corruption if decryption fails, and
+        UnknownTerm if the keyring lacks the value's key term.
         """
         self._keyring.name_cipher()  # raises Sealed on a closed barrier, whatever the input
         return envelope.decrypt(self._keyring.cipher(envelope.term_of(sealed)), key, sealed)

@@ -22,13 +22,13 @@ EXPANSION = 4
 """The approximate size of a parsed record, as a multiple of its stored size."""
 
 _ENTRY_BYTES = 500
-"""The approximate size of a value's key, its bookkeeping and one watch."""
+"""The approximate overhead of a cached value in bytes: its key, its bookkeeping and one record's change tracker."""
 
 _ENGINE_SHARE = 4
-"""Engine values are evicted first, as long as they use more than one part in this many of the budget."""
+"""Cached secrets engine data is evicted first while it uses more than 1/N of the memory budget. This is N."""
 
 _SEALED_SHARE = 16
-"""Records in their encrypted form use one part in this many of the budget. The oldest is evicted first."""
+"""Records cached in their encrypted form may use 1/N of the memory budget, oldest evicted first. This is N."""
 
 _SEALED_BYTES_MAX = 1024
 """The maximum size of a record that is cached in its encrypted form."""
@@ -68,13 +68,13 @@ class CachedValue:
         self.of_engine = of_engine
         self.used = False
         self.valid_at = -1
-        """The value of `RecordCache.applies` when this value was last found valid."""
+        """The cache's count of state changes (`RecordCache.applies`) when this value was last found valid."""
         self.value = value
         self.watches = watches
 
     @property
     def is_valid(self) -> bool:
-        """Whether none of the records has changed."""
+        """Whether none of the records that the cached value was computed from has changed."""
         for watch in self.watches:  # noqa: SIM110 - asked several times a request, and a generator costs thrice as much
             if watch.changed:
                 return False
@@ -150,7 +150,7 @@ class RecordCache:
             self._sealed_bytes -= _SEALED_ENTRY_BYTES + len(key) + len(value)
 
     def watch(self, key: bytes) -> Watch:
-        """Return the watch of a record. Call this before reading the record."""
+        """Return the object that tracks whether a record changes. Call this before reading the record."""
         watch = self._watches.get(key)
         if watch is None:
             watch = self._watches[key] = Watch(key)

@@ -35,7 +35,11 @@ _NAME_OVERHEAD_BYTES = 60
 
 
 class _Folder:
-    """names: None until the first scan ends. The list is replaced and never changed, because callers retain it."""
+    """The cached listing of one folder.
+
+    names: the sorted names; None until the first scan ends. The list is replaced and never modified, because callers
+        retain it.
+    """
 
     def __init__(self) -> None:
         self.names: list[str] | None = None

@@ -51,7 +51,7 @@ class StateCopy(Protocol):
 
 
 class Reception(Protocol):
-    """An incoming copy, stored next to the state.
+    """A copy of another node's state that is being received, stored next to the local state.
 
     All methods may block and run in another thread, one at a time. They raise StorageFailed on a disk error.
     """
@@ -105,7 +105,7 @@ class StateHome(Protocol):
         ...
 
     def install(self, reception: Reception) -> None:
-        """Close the store and atomically replace it with a finished reception: a crash leaves one of the two."""
+        """Close the store and atomically replace it with a fully received copy. A crash leaves one of the two."""
         ...
 
     def tidy(self) -> None:
@@ -126,7 +126,7 @@ def checked_files(files: Sequence[tuple[str, int]]) -> Files:
 
 
 def digest_of_names(files: Files) -> _Hash:
-    """Return the initial SHA-256 state, to which the stream's bytes are added."""
+    """Return a SHA-256 hash object over a state copy's file names and sizes, to which their contents are then added."""
     state = hashlib.sha256(len(files).to_bytes(8, "big"))
     for name, size in files:
         encoded = name.encode()

@@ -61,7 +61,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LinkHeader(msgspec.Struct, frozen=True, array_like=True):
-    """The header of a link.
+    """The header of a keyring's link: the per-cluster prefix that holds, encrypted, the keys that unwrap the keyring.
 
     owner: the public key of the root key that decrypts the link.
     key_id: identifies the most recently added wrapping key.
@@ -77,11 +77,12 @@ H = TypeVar("H", Header, LinkHeader)
 
 
 class Wrapping(Redacted, frozen=True, kw_only=True):
-    """How a keyring was wrapped, so that its successor is wrapped in the same way.
+    """How a keyring was encrypted for storage, so that its successor is encrypted in the same way.
 
-    link, prefix: as stored; the prefix is the format and the header.
-    key: the wrapping key; empty if it is this cluster's root key.
-    origin: empty in format 1.
+    link: as stored; the per-cluster prefix that holds the wrapping key, encrypted under this cluster's root key.
+    prefix: the format byte and the header, as stored.
+    key: the wrapping key, which encrypts the keyring; empty if it is this cluster's root key.
+    origin: a secret that only clusters with this data know, which authenticates a new wrapping key; empty in format 1.
     secrets: the keys in the link.
     """
 
@@ -98,9 +99,10 @@ class Wrapping(Redacted, frozen=True, kw_only=True):
     def rotated(
         self, root_key: bytes, new_root_key: bytes, recipients: Iterable[bytes], random_bytes: RandomBytes
     ) -> Wrapping:
-        """Return a wrapping with a new key, which only `new_root_key` and the owners of `recipients` can obtain.
+        """Return the keyring's encryption settings with a new wrapping key, for a root key rotation.
 
-        Raise FailedPrecondition for an invalid public key.
+        Only `new_root_key` and the owners of the public keys in `recipients` can obtain the new key. Raise
+        FailedPrecondition for an invalid public key.
         """
         key = random_bytes(KEY_BYTES)
         key_id = public_key(key)
@@ -132,18 +134,24 @@ def is_first_root_key(root_key: bytes, secrets: Sequence[bytes]) -> bool:
 
 
 def link(root_key: bytes, shared_key: bytes, random_bytes: RandomBytes) -> bytes:
-    """Return the link to a keyring that is wrapped under another cluster's root key."""
+    """Encrypt `shared_key`, the other cluster's root key that wraps a replicated keyring, under this cluster's own.
+
+    The result (a link) is stored in front of the keyring.
+    """
     return _encrypt(root_key, _LINK_FORMAT, shared_key, _LINK_PURPOSE, random_bytes)
 
 
 def link_secrets(root_key: bytes, secrets: Sequence[bytes], key_id: bytes, random_bytes: RandomBytes) -> bytes:
-    """Return a link that holds several keys, for the keyring with the wrapping key `key_id`."""
+    """Encrypt several keys under a root key, as the prefix (link) of a keyring whose wrapping key is `key_id`."""
     prefix = _prefix(_SECRETS_LINK_FORMAT, LinkHeader(public_key(root_key), key_id, len(secrets)))
     return _encrypt(root_key, prefix, b"".join(secrets), _LINK_PURPOSE, random_bytes)
 
 
 def open_link(stored_link: bytes, root_keys: Sequence[bytes]) -> tuple[bytes, ...]:
-    """Return the keys in a link, which may be empty. Raise Corruption if none of `root_keys` decrypts it."""
+    """Decrypt and return the keys in a stored keyring's per-cluster prefix (its link), which may be empty.
+
+    Raise Corruption if none of `root_keys` decrypts it.
+    """
     if not stored_link:
         return ()
     prefix_bytes = 1 if stored_link[:1] == _LINK_FORMAT else _parse(stored_link, LinkHeader)[1]
@@ -181,7 +189,7 @@ def unwrap(blob: bytes, root_key: bytes, known: Sequence[bytes] = ()) -> tuple[b
 
 
 def split_link(blob: bytes) -> tuple[bytes, bytes]:
-    """Split a stored keyring into its link, which may be empty, and the part that all clusters share."""
+    """Split a stored keyring into its per-cluster prefix (the link, possibly empty) and the part all clusters share."""
     end = _LINK_BYTES if blob[:1] == _LINK_FORMAT else 0
     if blob[:1] == _SECRETS_LINK_FORMAT:
         header, prefix_bytes = _parse(blob, LinkHeader)
@@ -190,7 +198,7 @@ def split_link(blob: bytes) -> tuple[bytes, bytes]:
 
 
 def link_header(stored_link: bytes) -> LinkHeader | None:
-    """Return a link's header, or None if it has none."""
+    """Return the header of a stored keyring's per-cluster prefix (its link), or None if it has none."""
     return _parse(stored_link, LinkHeader)[0] if stored_link[:1] == _SECRETS_LINK_FORMAT else None
 
 
@@ -229,7 +237,7 @@ def _encrypt(key: bytes, prefix: bytes, plaintext: bytes, purpose: bytes, random
 
 
 def _decrypt(keys: Iterable[bytes], blob: bytes, prefix_bytes: int, purpose: bytes) -> tuple[bytes, bytes]:
-    """Return the first key that decrypts a box, and the plaintext. Raises Corruption."""
+    """Try each key on an AES-GCM ciphertext, and return the first that works and the plaintext. Raises Corruption."""
     end = prefix_bytes + _NONCE_BYTES
     if len(blob) >= end + _TAG_BYTES:
         for key in keys:

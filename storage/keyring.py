@@ -35,7 +35,7 @@ from holdfast.storage.redacted import Redacted
 __all__ = ["KEY_BYTES", "REQUEST_KEY_BYTES", "TERMS_MAX", "Keyring", "UnknownTerm", "link", "split_link"]
 
 REQUEST_KEY_BYTES = 16
-"""The length of a request's key in the state machine."""
+"""The length in bytes of the keyed hash under which a request id is stored to deduplicate retries."""
 
 TERMS_MAX = 1000
 """How many key terms a keyring may hold."""
@@ -146,12 +146,15 @@ class Keyring:
 
     @property
     def link(self) -> bytes:
-        """The link that precedes the keyring where it is stored; empty if it is wrapped under the root key itself."""
+        """The prefix of the stored keyring that holds its wrapping key, encrypted under this cluster's root key.
+
+        Empty if the keyring is wrapped under the root key itself.
+        """
         return self._wrapping.link
 
     @property
     def linked_keys(self) -> tuple[bytes, ...]:
-        """The keys in the link: wrapping keys, and this cluster's former root keys."""
+        """The keys stored in front of the keyring under this cluster's root key: wrapping keys and former root keys."""
         self._open()
         return self._wrapping.secrets
 
@@ -161,9 +164,11 @@ class Keyring:
         return self._wrapping.key or root_key
 
     def export_keys(self, root_key: bytes, random_bytes: Callable[[int], bytes]) -> bytes:
-        """Return the keys that a new secondary needs besides `shared_key`, as a link under that key.
+        """Return the further keys that a new secondary needs, encrypted under the keyring's wrapping key
+        (`shared_key`).
 
-        They are the origin and the wrapping keys of the retained keyrings. Empty if the root key was never rotated.
+        They are the secret that authenticates new wrapping keys (the origin), and the wrapping keys of replaced
+        keyrings that records still need. Empty if the root key was never rotated.
         """
         shared_key = self.shared_key(root_key)
         if not self._wrapping.origin:
@@ -260,7 +265,10 @@ class Keyring:
         return self.succeeds(earlier) and all(self._has(term, key) for term, key in needed)
 
     def retained_ciphers(self, term: int) -> Iterable[AESGCM]:
-        """Return the ciphers of a term's retained keys. Do not retain them: `close` must be able to release them."""
+        """Return the ciphers for a key term from replaced keyrings, which older records may still need.
+
+        Do not store them: `close` must be able to release them.
+        """
         self._open()
         return self._retained.get(term, {}).values()
 

@@ -10,10 +10,10 @@ from holdfast.storage.keys import segment_at, successor
 from holdfast.storage.store import Store
 
 Child = tuple[bytes, bool, bool]
-"""A framed segment; whether it has a record itself; whether there are keys below it."""
+"""One entry of a listing: its encrypted, length-prefixed name; whether it has a record; whether it has children."""
 
 _AHEAD_MIN = 2
-"""The initial read-ahead: a child's own key and one key below it."""
+"""How many keys a listing reads ahead at first: a child's own key and one key below it."""
 
 
 def children(store: Store, base: bytes, prefix: bytes, after: bytes, limit: int) -> list[Child]:

@@ -23,12 +23,12 @@ _ADVICE = "restore this node's data from its peers or from a snapshot"
 
 
 def encrypt_segment(cipher: AESSIV, parent_key: bytes, name: str) -> bytes:
-    """Return the framed segment of `name` (1 to 512 bytes of UTF-8) below `parent_key`."""
+    """Encrypt the path component `name` (1 to 512 bytes of UTF-8) below `parent_key`, and prefix it with its length."""
     return keys.frame(cipher.encrypt(name.encode(), [parent_key]))
 
 
 def decrypt_segment(cipher: AESSIV, parent_key: bytes, segment: bytes) -> str:
-    """Decrypt a framed segment. Raise Corruption if it is malformed or belongs to another parent."""
+    """Decrypt a length-prefixed path component. Raise Corruption if it is malformed or belongs to another parent."""
     try:
         whole = keys.segment_at(segment, 0) == segment
     except ValueError:

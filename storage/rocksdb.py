@@ -64,7 +64,7 @@ indexes shrink to a tenth and stay cached: with a million secrets, a read needs 
 """
 
 _LEFT_OPEN: list[Rdict] = []
-"""Databases whose directory was removed or replaced; see `RocksStore.check_folder`."""
+"""Databases whose directory was removed or replaced. They are never closed, as that could damage its new contents."""
 
 
 class RocksStore:

@@ -31,7 +31,10 @@ LIST_LIMIT_MAX = 10_000
 """The maximum number of names in one page."""
 
 _AFTER_CLEAR_NAMES = frame(b"\xff" * CLEAR_SEGMENT_BYTES_MAX)
-"""A cursor after the plaintext names at the root of the cluster class, which belong to no path."""
+"""A listing cursor that skips the unencrypted names, such as the keyring's, at the root of `cluster/`.
+
+Those records have no logical path.
+"""
 
 
 class Reader(Protocol):
@@ -178,8 +181,10 @@ class Transaction:
         return value
 
     async def read_uncached(self, at: Awaitable[T]) -> T:
-        """Await an uncached read that is repeated on every cache hit, and so does not prevent caching with
-        `cache_put`."""
+        """Await a read that the caller repeats even when it has a cached result.
+
+        Unlike other uncached reads, it therefore does not stop `cache_put` from caching the transaction's result.
+        """
         before = set(self._read)
         found = await at
         self._looked_at |= self._read.keys() - before
@@ -212,7 +217,10 @@ class Transaction:
         return len(self._relied_on)
 
     def cache_put_result(self, name: Hashable, value: Any, since: int) -> None:
-        """Cache an engine's result that depends only on the cached values used after the first `since`."""
+        """Cache a secrets engine's result until a record behind the cached values that it was computed from changes.
+
+        since: the value of `used` before the computation. Only cached values used after that count as its inputs.
+        """
         if self._cache is not None and not self._written:
             used = self._relied_on[since:]
             watches = tuple(watch for kept in used for watch in kept.watches)
@@ -220,7 +228,9 @@ class Transaction:
             self._cache.keep(name, CachedValue(value, watches, size_bytes, of_engine=True))
 
     def cache_peek(self, name: Hashable) -> Any:
-        """Like `cache_get`, but the value's records do not count as read."""
+        """Return the value that `cache_put` cached under a name, without counting its records as read by this
+        transaction.
+        """
         return None if self._cache is None else self._cache.value(name)
 
     def cache_get(self, name: Hashable) -> Any:
@@ -234,22 +244,25 @@ class Transaction:
         return kept.value
 
     async def feature_level(self) -> FeatureLevel:
-        """Return the feature level, which determines the formats that may be written.
+        """Return the cluster's feature level, which determines the stored formats that may be written.
 
-        It is not a precondition: the level only falls when the keyring is replaced, and the batch then conflicts on the
-        barrier's fence.
+        It is not a precondition: the level only falls when the keyring is replaced, and every batch already has the
+        keyring's revision as a precondition.
         """
         record = await self._reader.get(SEAL_KEY)
         return level_of(None if record is None else record.value)
 
     def physical(self, path: str) -> bytes:
-        """Return the physical key of a path, for `opened`. Retain it no longer than a cached value."""
+        """Return the encrypted storage key of a path, for reading with `opened`. Retain it no longer than a cached
+        value.
+        """
         return self._key(path)
 
     async def opened(self, keys: Sequence[bytes]) -> Sequence[bytes | None]:
-        """Return the committed plaintext under each physical key, or None.
+        """Return the committed plaintext under each encrypted storage key, or None.
 
-        These reads are not tracked, so they are valid only while this transaction is `undisturbed`.
+        These reads do not become preconditions, so they are valid only while nothing has been applied since this
+        transaction began (`undisturbed`).
         """
         read = self._reader.values
         sealed = await (read(keys) if self._cache is None else self._cache.sealed(keys, read))
@@ -347,10 +360,11 @@ class Transaction:
         return keys
 
     def batch(self, request: RequestRecord | None = None, *, settled: bool = False) -> Batch:
-        """Return the encrypted writes as a batch, with the barrier's fence and all reads as preconditions.
+        """Return the encrypted writes as a batch, with the keyring's revision and all reads as preconditions.
 
-        settled: the records in `relied_on` are certain to be unchanged at apply. Their preconditions, often a dozen,
-            are then omitted, which saves log space and lookups on every node.
+        settled: the records behind the cached values that were used (`relied_on`) are certain to be unchanged when the
+            batch is applied. Their preconditions, often a dozen, are then omitted, which saves log space and lookups on
+            every node.
         """
         puts: list[Put] = []
         deletes: list[bytes] = []

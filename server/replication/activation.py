@@ -28,8 +28,12 @@ RESPONSE_BYTES_MAX = 1024 * 1024
 
 
 class ActivationRequest(Redacted, frozen=True):
-    """The new secondary's request. site: the secondary's. mode: the replication mode in the token.
-    supported_level: its highest feature level. Release 0.2.0 omits it."""
+    """A new secondary's request to its primary.
+
+    site: the secondary's identity and addresses.
+    mode: the replication mode in the activation token.
+    supported_level: the highest feature level (stored format version) that it supports. Release 0.2.0 omits it.
+    """
 
     secret: bytes
     key: KeyRequest
@@ -39,8 +43,14 @@ class ActivationRequest(Redacted, frozen=True):
 
 
 class ActivationResponse(msgspec.Struct, frozen=True):
-    """The primary's response. root_key: see key_transfer. keyring: shared by all clusters. site: the primary's.
-    upstream: see ReplicationState. exported_keys: see `Keyring.export_keys`."""
+    """The primary's response to the activation of a secondary.
+
+    root_key: the key that unwraps the keyring, encrypted to the secondary (see `key_transfer`).
+    keyring: the wrapped keyring that all clusters share.
+    site: the primary's identity and addresses.
+    upstream: if the primary is itself a performance secondary, its state in that role.
+    exported_keys: further keys that the secondary needs after a root key rotation (see `Keyring.export_keys`).
+    """
 
     root_key: bytes
     keyring: bytes

@@ -24,13 +24,16 @@ def connect_core(replication: Replication, proposing: InstrumentedConsensus, cor
 
 
 def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) -> None:
-    """Have watches resume from positions that identify the history of the shared data."""
+    """Make watches use resume positions that identify the replication history, so that a failover is detected."""
     watches.position_at = WatchPositions(raft, replication.state_tracker, replication.receiver).at
 
 
 def forget_after_restores(raft: RaftNode, core: Core) -> None:
-    """Clear the core's caches when the feed brings a restore of the primary. That raises the revision of every record
-    without writing it, so writes and watches that rely on a cached revision would conflict indefinitely."""
+    """Clear the core's caches when replication reports that the primary restored a snapshot.
+
+    A restore raises the revision of every record without writing it, so writes and watches that rely on a cached
+    revision would conflict indefinitely.
+    """
     restored_at = 0
 
     def applied(_revision: int, _changed: Sequence[bytes]) -> None:

@@ -32,8 +32,12 @@ _TARGETS_PER_TURN = 200
 
 @dataclass(frozen=True)
 class Target:
-    """A mount or namespace. path: from the root namespace. prefix: of the physical keys of its records.
-    container: the prefix under which it is stored with others of its kind."""
+    """A mount or namespace that a paths filter may select.
+
+    path: its API path from the root namespace.
+    prefix: the prefix of its records' storage keys.
+    container: the prefix under which it is stored with others of its kind.
+    """
 
     path: str
     prefix: bytes
@@ -121,10 +125,11 @@ def check_filterable(layout: Layout) -> None:
 
 
 def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:
-    """Return the mounts and namespaces that a filter excludes.
+    """Return the mounts and namespaces that a paths filter excludes.
 
-    A deny filter applies to its paths, and to what it names even after a move. An allow filter applies only to what it
-    names: a different mount at the same path is not sent."""
+    A deny filter applies to its paths, and to the mounts and namespaces that were listed, even after they move. An
+    allow filter applies only to those that were listed: a different mount at the same path is not sent.
+    """
     named = tuple(layout.paths_of(chosen.named))
     if not chosen.allow:
         return [target for target in layout.targets if target.path.startswith((*chosen.paths, *named))]
@@ -138,7 +143,7 @@ def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:
 
 
 def replace_filter(old: Filter, wanted: Filter, layout: Layout) -> Filter:
-    """Return `wanted` with its rules, to be stored in place of `old`."""
+    """Return the paths filter `wanted` with its storage key prefix rules computed, to be stored in place of `old`."""
     if not wanted.active:
         return _with_change(Filter(), old, layout) if old.active else old
     if (wanted.allow, {*wanted.named}, {*wanted.paths}) == (old.allow, {*old.named}, {*old.paths}):
@@ -147,11 +152,14 @@ def replace_filter(old: Filter, wanted: Filter, layout: Layout) -> Filter:
 
 
 def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (), prune: bool = False) -> Filter:
-    """Return a filter with its rules adapted to a layout. The version changes only if the secondary has to compare.
+    """Return a paths filter with its key prefix rules updated for the current mounts and namespaces (`layout`).
 
-    empty: prefixes that have no records yet, so that the feed alone brings all of them.
-    prune: whether the secondary has applied the layout. Until then it needs the rules for removed targets, to receive
-    the deletions of their records."""
+    The filter's version changes only if the secondary has to compare its data with the primary's.
+
+    empty: prefixes that have no records yet, so that ordinary streaming delivers all of their records.
+    prune: whether the secondary has applied the layout. Until then it needs the rules for removed mounts and
+        namespaces, to receive the deletions of their records.
+    """
     if not old.allow and not old.paths:  # stored by 0.2.0, which did not store paths
         paths = tuple(layout.paths_of(old.named))
         return _with_new_version(_with_rules(replace(old, paths=paths), layout), old, layout) if paths else old
@@ -201,7 +209,9 @@ def _with_new_version(new: Filter, old: Filter, layout: Layout) -> Filter:
 
 
 def _with_change(new: Filter, old: Filter, layout: Layout) -> Filter:
-    """Return `new` with what a secondary that has applied `old` must copy."""
+    """Return the paths filter `new`, annotated with the key prefixes that it adds to `old` and a
+    secondary must copy.
+    """
     before, after = _extent(old), _extent(new)
     added: list[bytes] = []
     for prefix in sorted(

@@ -47,7 +47,9 @@ class PathFilters:
     ) -> None:
         self._index = index
         self._settled: tuple[Tables, int] | None = None
-        """The tables and the revision of the replication state for which all filters are adapted and pruned."""
+        """The mount and namespace tables, and the replication state's revision, for which all paths filters are up to
+        date.
+        """
         if index is not None:
             index.on_forget(self._forget)
         self._replication = replication
@@ -56,8 +58,10 @@ class PathFilters:
         self._table_keys: tuple[tuple[bytes, int], frozenset[bytes]] | None = None
 
     async def set(self, name: str, paths: Sequence[str], *, allow: bool = False) -> None:
-        """Exclude these mounts and namespaces from a secondary, or with `allow` all others. Raises InvalidArgument for
-        a path that is neither, and that the filter does not deny already."""
+        """Exclude these mounts and namespaces from replication to a secondary or, with `allow`, exclude all others.
+
+        Raises InvalidArgument for a path that is neither a mount nor a namespace, unless the filter already denies it.
+        """
         old, revision = self._filter_of(name), self._replication.state_tracker.revision
         layout = await self._layout()
         targets = {target.path: target for target in layout.targets}
@@ -96,7 +100,10 @@ class PathFilters:
         ]
 
     async def step(self) -> float:
-        """Adapt the filters to changes that `amend` did not see, such as a restore, and prune their rules."""
+        """Update the paths filters after mounts or namespaces changed other than by a write, such as by a restore.
+
+        Also remove the rules that are no longer needed.
+        """
         state_tracker = self._replication.state_tracker
         revision, filters = state_tracker.revision, state_tracker.filters
         if filters and self._consensus.leads():
@@ -165,7 +172,10 @@ class PathFilters:
         return heard is not None and heard.report.revision >= layout.revision
 
     async def _for_feature_level(self, chosen: Filter) -> Filter:
-        """Drop the version while a node may run 0.2.0: all nodes must give the extent the same name."""
+        """Return the paths filter without its version fields while any node may run release 0.2.0, which ignores them.
+
+        All nodes must derive the same identifier for the set of keys that the secondary receives.
+        """
         level = await Transaction(self._consensus, self._barrier()).feature_level()
         return chosen if level >= FeatureLevel.V0_3 else replace(chosen, version=b"", base=None, added=())
 

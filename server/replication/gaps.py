@@ -21,11 +21,11 @@ _PATHS_SHOWN_MAX = 20
 
 @dataclass(frozen=True)
 class Gaps:
-    """The mounts and namespaces without data.
+    """The mounts and namespaces for which a promoted cluster has no data, because a paths filter may have withheld it.
 
     paths: their API paths.
-    prefixes: the physical keys that other clusters must retain. They include the tables that name these mounts and
-        namespaces, so that the data stays identifiable if an entry is removed.
+    prefixes: the storage key prefixes whose data other clusters must save before they follow this one. They include the
+        tables that name these mounts and namespaces, so that the data stays identifiable if an entry is removed.
     """
 
     paths: tuple[str, ...]

@@ -111,7 +111,10 @@ class NodeReplication(Replication):
         index.on_forget(forget)
 
         async def step() -> float:
-            """Create the missing salts. This continues after a promotion, for the namespaces that arrived last."""
+            """Create this cluster's token salt in each replicated namespace that lacks one.
+
+            This continues after a promotion, for the namespaces that were replicated just before it.
+            """
             nonlocal complete
             state_tracker = self.state_tracker
             serves = state_tracker.current is not None and not state_tracker.closed and state_tracker.whole
@@ -147,7 +150,9 @@ class NodeReplication(Replication):
         return filters
 
     def govern(self, core: Core, watches: Watches) -> None:
-        """Attach the core and the watches, so that the cluster's role restricts them. Call before `start`."""
+        """Attach the request pipeline and the watches, so that the replication role restricts them. Call before
+        `start`.
+        """
         self._core, self._watches = core, watches
         connect_watches(self, self._raft, watches)
         forget_after_restores(self._raft, core)

@@ -59,7 +59,7 @@ class Promoter:
         return replication_state, tuple(warnings)
 
     async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:
-        """Run the readiness check, and return the report and the warnings that a promotion would give."""
+        """Check that this secondary can decrypt and load its data. Return the report and a promotion's warnings."""
         transitions = self._replication.transitions
         transitions.promotion_wait_s(mode)  # fail before the long check if the role or mode is wrong
         result = await self._readiness.check()

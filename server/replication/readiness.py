@@ -56,7 +56,10 @@ class Readiness:
 
     @property
     def result(self) -> CheckResult | None:
-        """The latest result, unless the leader has changed or the data was copied or restored since."""
+        """The result of the latest check that this secondary could serve if promoted.
+
+        None if the leader has changed, or the data was copied from the primary or restored, since that check.
+        """
         return self._latest[1] if self._latest is not None and self._latest[0] == self._subject() else None
 
     @property

@@ -329,8 +329,9 @@ class KeyPaths:
             self._forget()
 
     def _forget(self) -> None:
-        """Discard the submitted shares, which only an unsealed leader holds. The operations continue on the next
-        leader.
+        """Discard the key shares submitted for a rekey or root token generation, which only an unsealed leader holds.
+
+        The operations themselves continue on the next leader.
         """
         self._rekey.forget()
         self._root.forget()

@@ -422,9 +422,11 @@ class ReplicationPaths:
         return Response(data={"secondary_public_key": await self._enrolment.public_key()})
 
     async def _check_operation(self, ctx: ActionContext) -> Mode:
-        """Check the operation token, on the paths that take one, and return the kind of secondary to operate on.
+        """Check the DR operation token, on the paths that take one, and return the kind of secondary to operate on.
 
-        A performance secondary cannot check its tokens during a copy, so it accepts an operation token then."""
+        A performance secondary cannot check its own tokens during a full copy from its primary, so it accepts an
+        operation token then.
+        """
         mode, state_tracker = _mode(ctx), self._replication.state_tracker
         actual = mode if state_tracker.following is None else state_tracker.following.mode
         if actual is not mode and (mode is not Mode.DR or state_tracker.whole):

@@ -32,7 +32,10 @@ _NOT_COPIED = (
 
 
 class UnsentPaths:
-    """The endpoints for unsent changes. event: takes the name and the fields of an audit event."""
+    """The endpoints that list, read and re-apply the changes that a failover left unreplicated.
+
+    event: records an audit event, given its name and fields.
+    """
 
     def __init__(self, replication: Replication, changes: UnsentChanges, event: Callable[..., None]) -> None:
         self._replication = replication

@@ -33,7 +33,7 @@ class InstrumentedConsensus(Consensus):
         self.propose_remotely: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """If set, replaces the consensus module's `propose`, for writes that involve another cluster."""
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
-        """Replaces `duplicate_of` while this cluster replicates."""
+        """If set, replaces the lookup of a retried request's recorded response while this cluster replicates."""
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
         if self.check is not None:

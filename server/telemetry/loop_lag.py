@@ -69,7 +69,9 @@ class LoopLagMonitor:
         self._logs = defaultdict[int, RateLimitedLog](
             lambda: RateLimitedLog(structlog.get_logger(__name__), clock=clock, interval_s=LOG_INTERVAL_S)
         )
-        """The stall logs by the binary logarithm of the lag, so that a short stall does not suppress a long one."""
+        """One rate-limited stall log for each power of two of the lag, so that a short stall does not suppress a long
+        one.
+        """
         self._timer: asyncio.TimerHandle | None = None
         self._reports: set[asyncio.Task[None]] = set()
         self._due_s = self._cpu_s = 0.0

@@ -42,7 +42,11 @@ class Catalog:
 
     @classmethod
     async def load(cls, retained: Retained, txn: Transaction, now: datetime) -> Catalog:
-        """Name the records by the present tables of mounts and namespaces, or else by the retained tables."""
+        """Group the unreplicated records that a failover left behind, and find their API paths.
+
+        Paths come from the current mount and namespace tables, or else from the tables that were saved with the
+        records.
+        """
         catalog = cls(retained, now)
         await catalog._load_tables(txn)
         for path in retained.entries:
@@ -64,13 +68,13 @@ class Catalog:
                     self._mounts |= {mount.uuid: (path, mount) for path, mount in found[uuid].mounts.items()}
 
     def secrets(self) -> Iterator[tuple[str, RetainedSecret]]:
-        """The KV secrets that were written or deleted, by API path."""
+        """The KV secrets whose write or deletion never reached the promoted cluster, by API path."""
         for (area, namespace, name), paths in self._areas.items():
             if self._is_kv(name):
                 yield from self._secrets(area, self._scope(namespace), name, paths)
 
     def count_other_records(self) -> int:
-        """The number of written records that are neither metadata nor versions of KV secrets."""
+        """Return the number of unreplicated writes that are neither metadata nor versions of KV secrets."""
         return sum(
             self._retained.entries[f"{area}/{path}" if path else area].ciphertext is not None
             for (area, _, name), paths in self._areas.items()
@@ -79,7 +83,7 @@ class Catalog:
         )
 
     async def changes(self, txn: Transaction) -> list[Change]:
-        """All changes. Namespaces and mounts come first, because the others depend on them."""
+        """All unreplicated changes. Namespaces and mounts come first, because the others depend on them."""
         found: list[Change] = []
         for (area, namespace, name), paths in self._areas.items():
             scope = self._scope(namespace)
@@ -146,7 +150,11 @@ class Catalog:
             yield mount_path + secret_name, RetainedSecret(self._retained, f"{area}/", secret_name)
 
     def _of_mount(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
-        """Each KV secret is a change. All other records are one change: only the engine knows how they relate."""
+        """Group a mount's unreplicated records into changes that can be re-applied independently.
+
+        Each KV secret is one change. All other records form a single change, because only the engine knows how they
+        relate.
+        """
         uuid = name.removeprefix("mount/")
         if self._is_kv(name):
             owners: set[str] = set()
@@ -206,7 +214,11 @@ class Catalog:
             yield self._change("sys/leases/revoke-prefix", "system", self._records(area, jobs))
 
     def _of_core(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
-        """Policies, cubbyholes and the like are independent of each other. Any other area is one change."""
+        """Group unreplicated system records into changes that can be re-applied independently.
+
+        Each policy, cubbyhole or similar object is one change. The records of any other storage area form a single
+        change.
+        """
         kind, api_path = _CORE_AREAS.get(name, ("system", f"sys/{name}/"))
         groups: dict[str, list[str]] = defaultdict(list)
         for path in paths:

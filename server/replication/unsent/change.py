@@ -18,13 +18,14 @@ MAYBE_REMOVED_AT_PRIMARY = "the primary may have removed it on purpose"
 
 @dataclass
 class Plan:
-    """How to re-apply a change to the present state.
+    """How to re-apply a change that a failover left unreplicated to the current state.
 
     conflict: why re-applying may undo a change at the primary; empty if it cannot.
     blocked: why it cannot be re-applied at present; empty if it can.
     writes: values by storage path, None to delete, in an order that is safe to split into several batches.
     edit: further writes, made through the transaction.
-    records: the records of a change that has several, for display."""
+    records: the records of a change that has several, for display.
+    """
 
     action: Action
     conflict: str = ""
@@ -62,9 +63,12 @@ class Change:
 
 
 async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:
-    """Copy records as they are, in the order in which they were written. prefix: left out of their displayed names.
+    """Plan to re-apply unreplicated records unchanged, in the order in which they were written.
 
-    A promotion re-encrypts every record, so a later revision does not prove that the primary changed the value."""
+    A promotion re-encrypts every record, so a later revision does not prove that the primary changed the value.
+
+    prefix: omitted from the records' displayed names.
+    """
     plan = Plan("write")
     records: dict[str, Action] = {}
     for path in sorted(paths, key=lambda path: retained.entries[path].revision):

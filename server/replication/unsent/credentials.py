@@ -1,4 +1,7 @@
-"""Retained changes to tokens and leases. They are re-applied through their stores, which maintain the indexes."""
+"""Re-applies the changes to tokens and leases that a failover left unreplicated.
+
+They are written through the token and lease stores, which maintain the indexes.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,8 @@ async def plan_token(
 async def plan_lease(retained: Retained, lease_id: str, txn: Transaction) -> Plan | None:
     """Plan how to re-apply an unreplicated change to a lease.
 
-    A lease that is gone here was already revoked in the external system, so only its records are removed.
+    If the former primary deleted the lease, it already revoked the credential in the external system, so only the
+    lease's records are removed.
     """
     record = retained.value(f"{leases.LEASES_PREFIX}/entry/{lease_id}")
     ours = None if record is None else lease_entries.decode(record)

@@ -1,4 +1,4 @@
-"""Decrypts retained data and indexes it by storage path."""
+"""Decrypts the unreplicated data that this cluster saved when another was promoted, and indexes it by storage path."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _UNKNOWN_FORK = Fork(successor="", after=0)
 
 @dataclass(frozen=True)
 class Entry:
-    """A retained write, or a deletion if `ciphertext` is None."""
+    """A write that never reached the promoted cluster, or such a deletion if `ciphertext` is None."""
 
     key: bytes
     revision: int
@@ -43,7 +43,9 @@ class Retained:
     entries: dict[str, Entry] = field(default_factory=dict, repr=False)
 
     def value(self, path: str) -> bytes | None:
-        """The retained plaintext at a storage path; None for a deletion, and if nothing was retained."""
+        """Return the plaintext of the unreplicated write at a storage path; None for a deletion, or if
+        there is none.
+        """
         entry = self.entries.get(path)
         return None if entry is None else entry.value
 

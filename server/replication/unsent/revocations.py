@@ -1,5 +1,8 @@
-"""Retained records of a PKI mount. Revocations are merged, because copying a CRL page would remove the certificates
-that the primary has revoked since the promotion, and revoking them again would not put them back."""
+"""Re-applies the records of a PKI mount that a failover left unreplicated.
+
+Revocations are merged, because copying a CRL page would remove the certificates that the primary has revoked since the
+promotion, and revoking them again would not put them back.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ _Entry = tuple[bytes, int, int]
 
 
 async def plan_pki(retained: Retained, mount: str, paths: Sequence[str], txn: Transaction) -> Plan | None:
-    """Copy the records, and add the retained revocations to the primary's. mount: its storage path, ending in "/"."""
+    """Plan to copy a PKI mount's unreplicated records, and to merge its revocations into the new primary's CRLs.
+
+    mount: its storage path, ending in "/".
+    """
     copied: list[str] = []
     revoked: dict[str, list[_Entry]] = defaultdict(list)
     for path in paths:

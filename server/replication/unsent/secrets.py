@@ -1,4 +1,7 @@
-"""Retained KV secrets. A secret is re-applied as a whole, so that its metadata never names a missing version."""
+"""Re-applies the changes to KV secrets that a failover left unreplicated.
+
+A secret is re-applied as a whole, so that its metadata never names a missing version.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ class RetainedSecret:
         return self.retained.entries[self.mount + META + self.name].revision
 
     def body(self, secret: Secret, number: int) -> bytes | None:
-        """The data of a version; None if it was not retained."""
+        """Return the data of a version of the secret; None if that version is not among the unreplicated records."""
         if secret.id:
             return self.retained.value(self.mount + records.version_data_key(secret, number))
         return decode_unversioned(self.record or b"").data
@@ -100,7 +103,10 @@ class RetainedSecret:
         return self.retained.since_promotion(modified) or (ours is not None and modified > _modified(ours))
 
     async def _is_complete(self, view: StorageView, ours: Secret, present: Secret | None) -> bool:
-        """Whether every record that our metadata names was either retained or is still present."""
+        """Return whether every record that the unreplicated metadata refers to is available.
+
+        Each must be among the unreplicated records, or still exist in the current state.
+        """
         for path in _dependencies(ours):
             retained = self.retained.value(self.mount + path) is not None
             if not retained and (present is None or await view.get(path) is None):
@@ -124,8 +130,10 @@ class RetainedSecret:
                 plan.delete(path)
 
     def _merge(self, plan: Plan, ours: Secret, record: bytes | None, settings: MountSettings, now: datetime) -> bool:
-        """Add our versions after the primary's, and take over our deletions and settings. Returns whether that changes
-        anything."""
+        """Append the secret's unreplicated versions to the new primary's, and apply its deletions and settings.
+
+        Return whether that changes anything.
+        """
         secret_id = ours.id or hashlib.blake2b(self.record or b"", digest_size=records.SECRET_ID_BYTES).hexdigest()
         before = records.decode_secret(record) or Secret(id=secret_id, created=ours.created, updated=ours.created)
         if record is not None and is_unversioned(record):
@@ -166,7 +174,10 @@ class RetainedSecret:
 
 
 def belongs_to_a_secret(path: str, owners: set[str], *, deleted: bool) -> bool:
-    """Whether a record of a KV mount is covered by a secret's change. owners: the ids of the retained secrets."""
+    """Return whether an unreplicated record of a KV mount is re-applied together with a secret, not on its own.
+
+    owners: the ids of the secrets that have unreplicated changes.
+    """
     folder, _, rest = path.partition("/")
     if folder in ("policy", "rotation"):  # these can also change without the metadata
         return deleted or rest in owners

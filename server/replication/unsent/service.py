@@ -80,7 +80,9 @@ class UnsentChanges:
         self._now = now
 
     async def summarize(self) -> dict[str, Any]:
-        """The retained secrets and the number of other records, whether or not they have been re-applied."""
+        """Return the unreplicated KV secrets and the number of other unreplicated records, even if
+        already re-applied.
+        """
         async with self._catalogs() as catalogs:
             secrets = [
                 {
@@ -114,7 +116,7 @@ class UnsentChanges:
         return page
 
     async def read_secret(self, path: str) -> dict[str, Any]:
-        """The newest retained version of a KV secret. Raises NotFound."""
+        """Return the newest version of a KV secret that never reached the promoted cluster. Raises NotFound."""
         async with self._catalogs() as catalogs:
             for catalog in reversed(catalogs):
                 for secret_path, secret in catalog.secrets():
@@ -123,7 +125,10 @@ class UnsentChanges:
         raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
 
     async def apply(self, path: str = "", *, force: bool = False) -> ApplyResult:
-        """Re-apply the changes at or below a path. force: including those with a conflict. Idempotent."""
+        """Re-apply the unreplicated changes at or below a path. Idempotent.
+
+        force: also re-apply those that may undo a change at the new primary.
+        """
         result = ApplyResult()
         async with self._catalogs() as catalogs:
             changes, position = await self._select(catalogs, path), 0

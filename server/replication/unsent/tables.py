@@ -1,5 +1,7 @@
-"""Retained changes to the tables of mounts and namespaces. They are re-applied one entry at a time, so that the entries
-which the primary has added are preserved."""
+"""Re-applies the changes to the mount and namespace tables that a failover left unreplicated.
+
+They are re-applied one entry at a time, so that the entries which the new primary has added are preserved.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,10 @@ def find_mount(table: MountTable, uuid: str) -> tuple[str, Mount] | None:
 
 
 async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: str, txn: Transaction) -> Plan | None:
-    """Enable, move, tune or disable a mount. table: the retained table."""
+    """Plan how to re-apply an unreplicated change that enabled, moved, tuned or disabled a mount.
+
+    table: the mount table as this cluster had it before the failover.
+    """
     record = await txn.get(scope.shared(MOUNTS_NAME))
     if record is None:
         return Plan("write", blocked="its namespace is missing at the primary: re-apply that first")
@@ -59,7 +64,10 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
 
 
 async def plan_namespace(retained: Retained, scope: Scope, ours: Namespace | None, txn: Transaction) -> Plan | None:
-    """Create or delete a namespace. ours: its retained entry; None if it was deleted."""
+    """Plan how to re-apply the unreplicated creation or deletion of a namespace.
+
+    ours: the namespace's entry as this cluster had it before the failover; None if it was deleted.
+    """
     table = await stored_namespaces(txn)
     present = table.by_path.get(scope.path)
     exists = present is not None and present.uuid == scope.uuid
