@@ -12,10 +12,13 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable
 
 CLOCK_MARGIN = 1.25
-"""How much longer than the lease a promotion waits, because clocks differ in speed."""
+"""A promotion waits for the old primary's `stop-writes-after` limit times this margin, as clocks differ in speed."""
 
 SIDE_EFFECT_S = 15.0
-"""The deadline of one operation on an external system. Such operations start only in the first half of the lease."""
+"""The deadline of one operation on an external system, such as revoking a database user, in seconds.
+
+A primary starts such operations only within half of `stop-writes-after` since its secondaries' last contact.
+"""
 
 _SEE_STATUS = "see `holdfast operator replication status`, on both sides"
 
@@ -28,7 +31,7 @@ def promotion_delay_s(stop_writes_after_s: int) -> float:
 
 
 class Fence:
-    """Decides on the leader of a primary whether it may still act as one."""
+    """Enforces `stop-writes-after` on a primary's leader: rejects writes once a secondary may have been promoted."""
 
     def __init__(self, state_tracker: ReplicationStateTracker, source: Source, runtime: Runtime) -> None:
         self._state_tracker = state_tracker
@@ -40,7 +43,9 @@ class Fence:
         self._check(lease_fraction=1.0)
 
     def check_side_effects(self) -> None:
-        """Raise Unavailable unless an operation on an external system ends before any promotion can."""
+        """Raise Unavailable unless an operation on an external system would end before any secondary
+        can be promoted.
+        """
         if self._state_tracker.closed:
             raise Unavailable("this cluster is a DR secondary, and does not change external systems: use the primary")
         self._check(lease_fraction=0.5)
@@ -76,7 +81,9 @@ class Fence:
                 )
 
     def _silent_s(self, secondary: Secondary) -> float:
-        """Return the age of a secondary's lease. Its first lease starts when it joins the epoch."""
+        """Return the seconds since a secondary last confirmed contact, or since it joined this primary
+        if it never has.
+        """
         heard = self._source.heard.get(secondary.id)
         renewed_s = float("inf") if heard is None else self._runtime.monotonic() - heard.contact_s
         joined_s = (self._runtime.now_ms() - secondary.since_ms) / 1000
@@ -84,7 +91,10 @@ class Fence:
 
 
 def _promotable(replication_state: ReplicationState) -> list[Secondary]:
-    """Return the secondaries that can have this epoch's data. Those in `announce_to` are sent none."""
+    """Return the secondaries that can have this primary's data, and so could be promoted in its place.
+
+    Those that do not yet know of this cluster's promotion are sent no data.
+    """
     return [
         secondary for secondary in replication_state.secondaries if secondary.id not in replication_state.announce_to
     ]

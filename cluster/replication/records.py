@@ -21,7 +21,10 @@ BOOKMARK_KEY = cluster_key("replication/at")
 """The storage key of a secondary's position in its primary's log (Bookmark)."""
 
 CANARY_KEY = cluster_key("replication/c")
-"""The key of the latest Canary, in msgpack. It is replicated although it is one of the cluster's own records."""
+"""The storage key of the latest canary (the primary's replication latency probe), encoded as msgpack.
+
+Unlike the other per-cluster records, it is replicated.
+"""
 
 
 KeyRange = tuple[bytes, bytes]
@@ -47,12 +50,13 @@ class Mode(enum.Enum):
 
 
 class Promotion(msgspec.Struct, frozen=True, array_like=True):
-    """What a cluster had when it was promoted.
+    """The data that a secondary had when it was promoted.
 
-    after: as in Epoch, where it may be lowered for 0.2.0 (see `epochs.for_announcement`).
+    after: the last revision of the old primary that it had. Unlike `Epoch.after`, it is never lowered for 0.2.0.
     at_ms: the time of the promotion, in Unix milliseconds.
     synced_ms: when the cluster was last known to be up to date; `at_ms` if that is unknown.
-    gaps: key prefixes that it lacked at every revision, because a filter may have excluded them."""
+    gaps: key prefixes that it lacked at every revision, because a paths filter may have excluded them.
+    """
 
     after: int
     at_ms: int
@@ -91,14 +95,15 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
-    """A secondary's paths filter, as rules about key prefixes.
+    """A secondary's paths filter, as rules about storage key prefixes.
 
     named: the prefixes of the mounts and namespaces that the operator listed.
     allow: whether `named` is an allowlist or a denylist.
     without, within: the derived excluded and included prefixes. The longest match wins.
     paths: the denied paths, which also apply to mounts and namespaces that are created there later.
-    version: changes when the secondary has to compare its data; if empty, it has to after every change of the rules.
-    base, added: the name of the extent before this version, and the prefixes that this version adds.
+    version: changes when the secondary has to compare its data with the primary's; if empty, it has to after every
+        change of the rules.
+    base, added: the id of the set of replicated keys before this version, and the prefixes that this version adds.
     """
 
     allow: bool = False
@@ -153,7 +158,7 @@ _Filtered = TypeVar("_Filtered", Secondary, Invitation)
 
 
 def reserve_filters(holders: Iterable[Secondary | Invitation]) -> tuple[Invitation, ...]:
-    """Return invitations that cannot be used, and only preserve the holders' filters for their ids."""
+    """Return unusable secondary tokens that only preserve the paths filters of `holders` for their secondary ids."""
     return tuple(
         Invitation(id=holder.id, secret_hash=b"", expires_ms=0, mode=holder.mode, filter=holder.filter)
         for holder in holders
@@ -162,7 +167,10 @@ def reserve_filters(holders: Iterable[Secondary | Invitation]) -> tuple[Invitati
 
 
 class Superseded(msgspec.Struct, frozen=True, kw_only=True):
-    """Records that `site` was promoted. This cluster must retain its changes after revision `after`, then follow it."""
+    """Records that the cluster `site` was promoted in place of this one.
+
+    This cluster must save its unreplicated changes after revision `after`, and then become a secondary of `site`.
+    """
 
     site: Site
     secondary_id: str
@@ -211,7 +219,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def following(self) -> ReplicationState | None:
-        """The state in which this cluster is a secondary, or None if it is not one."""
+        """The part of the replication state that describes this cluster as a secondary, or None if it is not one."""
         return self if self.role is Role.SECONDARY else self.upstream
 
     def part(self, mode: Mode) -> ReplicationState | None:
@@ -222,11 +230,16 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shared_epochs(self) -> tuple[Epoch, ...]:
-        """The history of the shared data: in a chain, that of the primary at the top."""
+        """The history of promotions for the shared data. In a chain of clusters, it is that of the
+        primary at the top.
+        """
         return (self.upstream or self).epochs
 
     def known_sites(self) -> list[Site]:
-        """The clusters that may call this one: its primary, its secondaries, its siblings, and their heirs."""
+        """The clusters that may call this one.
+
+        They are its primary, its secondaries, its primary's other secondaries, and the DR secondaries of those.
+        """
         following = self.following
         others = () if following is None else following.siblings
         sites = [site for secondary in (*self.secondaries, *others) for site in (secondary.site, *secondary.heirs)]
@@ -255,7 +268,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         return any(secondary.id not in self.announce_to for secondary in self.own_replicas() or self.secondaries)
 
     def with_following(self, part: ReplicationState) -> ReplicationState:
-        """Return a copy with `following` replaced."""
+        """Return a copy in which the part that describes this cluster as a secondary is replaced."""
         return part if self.role is Role.SECONDARY else msgspec.structs.replace(self, upstream=part)
 
     @property
@@ -272,11 +285,11 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConsistentPoint(msgspec.Struct, frozen=True, kw_only=True):
-    """A consistent state: all writes up to a revision of an epoch.
+    """A point at which a secondary's data is consistent: it has all of the primary's writes up to a revision.
 
-    epoch: empty after a restore of this cluster.
-    behind: whether an unfinished copy must be rolled back to reach this state.
-    requests_since_ms: as in Bookmark.
+    epoch: the id of that primary's tenure; empty after a restore of this cluster.
+    behind: whether an unfinished full copy must be undone to reach this state.
+    requests_since_ms: the cluster time since which the stored request ids, which deduplicate retries, are complete.
     """
 
     epoch: str
@@ -289,18 +302,19 @@ class ConsistentPoint(msgspec.Struct, frozen=True, kw_only=True):
 class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     """A secondary's position in its primary's log.
 
-    epoch: the ID of the primary's epoch.
-    index, digest: of the last fully applied entry. An empty digest means that a copy is needed.
+    epoch: the ID of the primary's tenure, which changes with each promotion.
+    index, digest: of the last fully applied entry. An empty digest means that a full copy is needed.
     revision: the primary's revision at that entry.
-    restored_at: the secondary's, as in ConsensusStatus. A restore of the secondary invalidates the bookmark.
-    whole_at: the index from which the state is consistent again.
-    lineage: the primary's; see `raft/lineage.py`.
-    copying: whether a copy is in progress.
-    usable: whether the state has ever been consistent. If so, a copy keeps undo data (`undo.py`).
-    back: the epoch, revision and `restored_at` of the state that a rollback restores.
-    extent: as in Pulled.
-    unsettled: while the state is inconsistent, the only affected key ranges; None if all may be.
-    requests_since_ms: as in ReplicationState; None if not yet determined.
+    restored_at: the revision of the secondary's last snapshot restore. Another restore invalidates the bookmark.
+    whole_at: the index from which the data is consistent again after a full copy.
+    lineage: the ids of the primary's recoveries from quorum loss.
+    copying: whether a full copy is in progress.
+    usable: whether the data has ever been consistent. If so, a copy saves the records that it replaces (`undo.py`).
+    back: the epoch, revision and `restored_at` of the state that undoing the copy restores.
+    extent: identifies the set of keys that the secondary receives.
+    unsettled: while the data is inconsistent, the only affected key ranges; None if all may be.
+    requests_since_ms: the cluster time since which the stored request ids, which deduplicate retries, are complete;
+        None if not yet determined.
     back_requests_since_ms: the same for `back`.
     """
 
@@ -326,7 +340,10 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
         return self.usable and not self.copying and self.index >= self.whole_at
 
     def held(self, restored_at: int) -> ConsistentPoint:
-        """Return the consistent state that this secondary has or can roll back to. restored_at: its current value."""
+        """Return the consistent state that this secondary has, or can return to by undoing an unfinished full copy.
+
+        restored_at: the revision of this cluster's last snapshot restore.
+        """
         if self.restored_at != restored_at:
             return ConsistentPoint(epoch="", revision=0, restored_at=restored_at)
         if self.whole:
@@ -342,7 +359,12 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Canary(msgspec.Struct, frozen=True, array_like=True):
-    """A canary write. epoch: the primary's. leader: a random ID of the leadership period. number: starts at 1."""
+    """A periodic write with which a primary measures replication latency.
+
+    epoch: the ID of the primary's tenure.
+    leader: a random ID of the leadership period.
+    number: a sequence number that starts at 1.
+    """
 
     epoch: str
     leader: str

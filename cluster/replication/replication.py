@@ -138,7 +138,9 @@ class Replication:
 
     @property
     def has_primary_data(self) -> bool:
-        """False on a secondary that has not yet copied the data of its present primary's epoch."""
+        """False on a secondary that has not yet copied its primary's data since the latest promotion or change of
+        primary.
+        """
         following, bookmark = self.state_tracker.following, self.receiver.bookmark
         if following is None:
             return True
@@ -168,7 +170,7 @@ class Replication:
             self.transitions.check_whole()
 
     def check_serving(self) -> None:
-        """Raise Unavailable on a performance secondary while a copy may affect any record."""
+        """Raise Unavailable on a performance secondary while a full copy from its primary may affect any record."""
         if self.state_tracker.unsettled is None:
             self.transitions.check_whole()
 
@@ -178,8 +180,10 @@ class Replication:
             raise Unavailable("a change of the paths filter is being applied to this mount or namespace: retry shortly")
 
     def check(self, batch: Batch) -> None:
-        """Raise Unavailable if this cluster may not propose the batch, because it is a secondary or a fenced primary.
-        Writes of the cluster's own records are always allowed.
+        """Raise Unavailable if this cluster may not write: it is a secondary, or a primary halted by
+        `stop-writes-after`.
+
+        Writes of unreplicated per-cluster records, such as the seal configuration, are always allowed.
         """
         replication_state = self.state_tracker.current
         if replication_state is None or all(key < FIRST_KEY and key != KEYRING_KEY for key in batch.written):
@@ -193,8 +197,9 @@ class Replication:
         self.fence.check_writes()
 
     def check_retry(self, age_ms: int) -> None:
-        """On the leader: raise FailedPrecondition if a retried request is older than this cluster's request records, so
-        that its outcome is unknown.
+        """On the leader, raise FailedPrecondition for a retried request whose outcome is unknown after a failover.
+
+        That is a request whose first attempt is older than the request ids that this cluster stores for deduplication.
         """
         replication_state, now_ms = self.state_tracker.current, self._raft.cluster_time_ms
         parts = () if replication_state is None else (replication_state, replication_state.upstream)
@@ -328,7 +333,10 @@ class Replication:
         return wire.encode(wire.Proposed(revision, duplicate=outcome.response))
 
     async def _enforce_filter(self, request: wire.Propose, batch: Batch, extent: Extent) -> Batch:
-        """Return a secondary's batch, amended. Raise FailedPrecondition if it changes what the filter excludes."""
+        """Return a secondary's batch with the paths filter updates that it requires.
+
+        Raise FailedPrecondition if the batch changes data that the secondary's filter excludes.
+        """
         # A write that found nothing to change names its mount in a precondition.
         written = tuple(batch.written) or tuple(precondition.key for precondition in request.batch.preconditions)
         secondary = request.secondary

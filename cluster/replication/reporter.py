@@ -23,7 +23,10 @@ EVERY_S = 1.0
 IN_TIME_S = 0.5
 RESPONSE_TIMEOUT_S = 5.0
 SILENT_LONGER_S = 60.0
-"""How long reports stay suspended after a promotion was due. After that, the promotion counts as abandoned."""
+"""How long a secondary withholds its status reports beyond the time at which its promotion was due, in seconds.
+
+After that, the promotion counts as abandoned.
+"""
 
 OnReported = Callable[[wire.Reported], Awaitable[None]]
 """Called with the primary's response to a report."""
@@ -151,13 +154,16 @@ class Reporter:
         return response
 
     def silence(self, seconds: float) -> float:
-        """Suspend reports to fence the primary. Return the time until the latest report is `seconds` old."""
+        """Suspend status reports before a promotion, so that `stop-writes-after` halts the primary.
+
+        Return the time until the latest report is `seconds` old.
+        """
         left_s = self.wait_s(seconds)
         self._silent_until_s = self._runtime.monotonic() + left_s + SILENT_LONGER_S
         return left_s
 
     def resume(self) -> None:
-        """End the suspension of reports, because this cluster has left the primary that it fenced."""
+        """Resume the status reports that a promotion suspended, because this cluster has left the old primary."""
         self._silent_until_s = float("-inf")
 
     def wait_s(self, seconds: float) -> float:

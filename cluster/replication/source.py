@@ -37,7 +37,7 @@ isolated write is not delayed.
 """
 
 PACED_ENTRIES = 64
-"""A secondary that lags by more entries than this is not paced."""
+"""Responses to a secondary that lags by more log entries than this are sent without delay."""
 
 TOTALS_EVERY_S = 5.0
 """How often a response includes the checksum of all replicated records."""
@@ -98,7 +98,7 @@ class Source:
         self._wake()
 
     def end(self) -> None:
-        """Discard the backlog and the reports."""
+        """Discard the recent log entries that were buffered for secondaries, and their status reports."""
         self._raft.on_entries(None)
         self._backlog = None
         self.heard.clear()
@@ -286,8 +286,11 @@ class Source:
     def check(
         self, request: wire.Pull | wire.Compare | wire.Read | wire.Propose, caller: str, index: int = 0
     ) -> Extent:
-        """Authorize a secondary's request and return its extent. caller: the authenticated node. Raises
-        FailedPrecondition or Unavailable.
+        """Authorize a secondary's request, and return the set of keys that it may receive.
+
+        caller: the authenticated node.
+
+        Raises FailedPrecondition or Unavailable.
         """
         replication_state, secondary = self._known(request.secondary, caller)
         check_secondary_level(request.supported_level, self._raft.state.feature_level)

@@ -51,13 +51,21 @@ class LogPosition(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SecondaryRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """supported_level: the highest feature level of the node that sends the request. Release 0.2.0 omits it."""
+    """The base of a secondary's requests to its primary.
+
+    supported_level: the highest feature level (stored format version) that the sending node supports. Release 0.2.0
+        omits it.
+    """
 
     supported_level: int = FeatureLevel.V0_2.value
 
 
 class Pull(SecondaryRequest, frozen=True):
-    """Requests the changes after a log position. wait_ms: the long-poll time. extent: the secondary's, as in Pulled."""
+    """A secondary's request for the changes after a position in the primary's log.
+
+    wait_ms: the long-poll time.
+    extent: identifies the set of keys that the secondary currently receives.
+    """
 
     secondary: str
     epoch: str
@@ -76,17 +84,18 @@ class FilterChange(msgspec.Struct, frozen=True):
 
 
 class Pulled(msgspec.Struct, frozen=True):
-    """The response to Pull.
+    """The primary's response to a secondary's request for changes (Pull).
 
-    changes: the changes of consecutive entries, in order.
+    changes: the changes of consecutive log entries, in order.
     at: the last of those entries.
     head: the node's latest log index.
-    unknown: the requested position is not in this log or is too old, so the secondary must copy.
+    unknown: the requested position is not in this log or is too old, so the secondary needs a full copy.
     leads: whether the responding node is the leader.
     total: the checksum of all replicated records at `at`; empty if not computed.
-    extent: identifies the keys that the secondary receives. When it changes, the secondary must compare.
+    extent: identifies the set of keys that the secondary receives. When it changes, the secondary must compare its data
+        with the primary's.
     sent_ms: the primary's wall-clock time.
-    filter_change: leads from the secondary's extent to `extent`; None if it has to compare everything.
+    filter_change: what to copy and delete to arrive at that set; None if the secondary has to compare everything.
     """
 
     at: LogPosition
@@ -101,10 +110,13 @@ class Pulled(msgspec.Struct, frozen=True):
 
 
 class Compare(SecondaryRequest, frozen=True):
-    """Requests the digests of the ranges after a key, from a node that has applied at least `index`.
+    """A secondary's request, during a full copy, for the digests of the primary's key ranges after a key.
 
-    shared_epoch: the ID of the epoch that the secondary expects the shared data to be from; empty from 0.2.0.
-    retained_after: also send a page of retained keyrings, after this cursor; empty for the first page.
+    index: the log index that the responding node must have applied.
+    shared_epoch: the ID of the primary's tenure that the secondary expects the shared data to be from; empty from
+        0.2.0.
+    retained_after: also send a page of the replaced keyrings that the primary still stores, after this cursor; empty
+        for the first page.
     """
 
     secondary: str
@@ -116,12 +128,12 @@ class Compare(SecondaryRequest, frozen=True):
 
 
 class Compared(msgspec.Struct, frozen=True):
-    """The response to Compare.
+    """The primary's response to a request for the digests of key ranges (Compare).
 
-    at: the position of the state that was read.
+    at: the log position of the state that was read.
     end: whether no records follow the last range.
-    keyring: the revision and the shared form of the keyring.
-    retained: retained keyrings, in the same form.
+    keyring: the keyring's revision, and the keyring in the form that all clusters share.
+    retained: replaced keyrings, in the same form, whose keys some records may still need.
     retained_next: the cursor of their next page, if there is one.
     """
 
@@ -176,8 +188,11 @@ class Proposed(msgspec.Struct, frozen=True):
 
 
 class Released(msgspec.Struct, frozen=True):
-    """A performance secondary has no leases of the mounts that were removed up to `revision` of the primary's `epoch`,
-    except for the mounts whose UUIDs are in `leased`."""
+    """A performance secondary's report that it has revoked its leases of removed mounts.
+
+    It covers the mounts that were removed up to `revision` of the primary's tenure `epoch`, except for those whose
+    UUIDs are in `leased`.
+    """
 
     epoch: str
     revision: Count
@@ -242,7 +257,7 @@ class Supersede(msgspec.Struct, frozen=True):
 
 
 class Accepted(msgspec.Struct, frozen=True):
-    """The response to Supersede: the receiver has stopped accepting writes."""
+    """A former primary's response to the announcement of a promotion: it has stopped accepting writes."""
 
 
 M = TypeVar("M", bound=msgspec.Struct)
