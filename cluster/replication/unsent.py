@@ -32,12 +32,13 @@ _ENTRY_OVERHEAD_BYTES = 16
 
 
 class UnsentPart(msgspec.Struct, frozen=True):
-    """Up to about PART_BYTES of retained data.
+    """Up to about PART_BYTES of the data that this cluster saved because a promoted cluster never received it.
 
-    epoch: the epoch in which the data was written.
+    epoch: the primary's tenure in which the data was written.
     keyring: the keyring record at the time.
-    fork: None in a part that 0.2.0 wrote.
-    digest: of all data that was retained together with this part; empty in a part that 0.2.0 wrote."""
+    fork: where the two clusters' histories diverged; None in a part that 0.2.0 wrote.
+    digest: of all data that was saved together with this part; empty in a part that 0.2.0 wrote.
+    """
 
     epoch: str
     at_ms: int
@@ -58,9 +59,11 @@ async def retain_unsent(
     now_ms: int,
     write: Callable[[Sequence[Put]], Awaitable[None]],
 ) -> int:
-    """Retain the records and deletions between two keys that the other side of a fork lacks, and return their number.
-    Idempotent, so it can be repeated after a crash. A cluster can meet the same fork again with other data, which is
-    then retained separately."""
+    """Save the records and deletions between two keys that a promoted cluster never received. Return their number.
+
+    Idempotent, so it can be repeated after a crash. A cluster can meet the same point of divergence (`fork`) again with
+    other data, which is then saved separately.
+    """
     keyring = state.get(KEYRING_KEY)
     assert keyring is not None, "a cluster that replicates has keys"
     hasher = hashlib.blake2b(digest_size=16)
@@ -102,7 +105,7 @@ async def retain_unsent(
 async def _find_unsent(
     state: StateMachine, fork: Fork, first: bytes, end: bytes | None
 ) -> AsyncIterator[Stored | Deletion]:
-    """Yield the records and deletions between two keys that the other side of a fork lacks."""
+    """Yield the records and deletions between two keys that a promoted cluster never received."""
     received = Extent(chosen=Filter(without=fork.gaps))
     for scanned, (key, stored) in enumerate(state.stored_between(first, end)):
         if scanned % READ_AT_ONCE == 0:

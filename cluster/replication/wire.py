@@ -202,12 +202,13 @@ class Released(msgspec.Struct, frozen=True):
 class Report(msgspec.Struct, frozen=True):
     """A secondary's status, sent to every node of its primary once per second.
 
-    echo: the stamp of this node's last response, which dates the contact by the primary's clock.
-    heirs: as in Secondary.
-    canary: the latest canary that the secondary has.
+    echo: the timestamp of the receiving node's last response, which dates the contact by the primary's clock.
+    heirs: the secondary's own DR secondaries.
+    canary: the latest of the primary's latency probe writes that the secondary has.
     supported_level: the highest feature level that all its nodes and its own secondaries support; 0 if that is unknown.
         Release 0.2.0 omits it.
-    heirs_revision: the primary's revision that all heirs have reached; None if there are none, and from 0.2.0.
+    heirs_revision: the primary's revision that all its DR secondaries have reached; None if it has none, and from
+        0.2.0.
     """
 
     secondary: str
