@@ -77,7 +77,7 @@ def _over_http2(fleet: Fleet, plan: Plan, _in_flight: int) -> Sequence[Connectio
 def _closed_loop(
     requests: Requests, connect: Callable[[Fleet, Plan, int], Sequence[Connection]] = _to_leader, in_flight_max: int = 0
 ) -> Ready:
-    """Return a closed loop over `requests`, which are repeated if they are a list."""
+    """Return a load that keeps a fixed number of `requests` in flight. A list of requests is repeated."""
 
     @contextmanager
     def ready(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
