@@ -32,7 +32,10 @@ LISTED_NAMES_MAX = 16_384
 """The maximum number of decrypted names cached for listings: about 5 MB."""
 
 _LISTED_KEY_BYTES_MAX = 512
-"""Names with longer keys are not cached, because the cache could grow fifteen times as large."""
+"""The longest storage key, in bytes, whose decrypted name is cached for listings.
+
+Without this limit, long keys could make the cache fifteen times as large.
+"""
 
 _CACHED_PATH_CHARS_MAX = 512
 """Longer paths are not cached, so that the cache stays within a few MiB."""

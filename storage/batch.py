@@ -51,7 +51,8 @@ class Replicated(msgspec.Struct, frozen=True, array_like=True):
     """Changes from another cluster, in order. Their records keep their original revisions.
 
     revision: the other cluster's latest revision; local revisions continue above it.
-    restored_at: the revision of the other cluster's last restore, the minimum of all its records; 0 for none.
+    restored_at: the revision of the other cluster's last snapshot restore, or 0 if it had none. No record reports a
+        lower revision.
     """
 
     changes: tuple[Change, ...]

@@ -175,7 +175,11 @@ class RecordCache:
         return None if cached is None else cached.value
 
     def keep(self, name: Hashable, kept: CachedValue) -> None:
-        """Cache a value if it is still valid. An invalid one would never be found, and would survive sealing."""
+        """Cache a value, unless it has already been invalidated.
+
+        Sealing invalidates the values that are still being computed. Caching one of them afterwards would leave
+        decrypted data in the memory of a sealed node.
+        """
         if not kept.is_valid:
             return
         if name in self._values:

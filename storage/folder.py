@@ -48,7 +48,10 @@ def prepare(path: Path) -> tuple[bool, BinaryIO]:
 
 
 class DirectoryIdentity:
-    """Identifies a directory in use by an open file in it, whose inode number cannot be reused while it is open."""
+    """Detects that a store's directory was removed, moved or replaced while in use.
+
+    It records the inode of an open file in the directory. The inode number cannot be reused while the file is open.
+    """
 
     def __init__(self, path: Path, file: BinaryIO | int) -> None:
         """Record the identity of the open `file`, whose name is `path`."""
@@ -106,7 +109,10 @@ def _check(path: Path) -> bool:
 
 
 def _holds_database(path: Path) -> bool:
-    """Return whether a new database would hide existing data. RocksDB creates CURRENT before any log or table."""
+    """Return whether the directory contains RocksDB files: CURRENT, a table or a write-ahead log.
+
+    RocksDB creates CURRENT first, so a table or a log without it indicates a damaged database, not a new one.
+    """
     return any(file.name == "CURRENT" or file.suffix in (".sst", ".log") for file in path.iterdir())
 
 

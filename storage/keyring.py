@@ -239,7 +239,10 @@ class Keyring:
 
     @property
     def oldest_token_term(self) -> int:
-        """The oldest term whose batch tokens are valid: a revoked secondary knows the earlier keys."""
+        """The oldest key term whose batch tokens are accepted.
+
+        A revoked secondary may know the keys of earlier terms, and could forge batch tokens with them.
+        """
         return self._open().oldest_token_term
 
     @property

@@ -183,7 +183,10 @@ class RocksReception:
             self._complete_files()
 
     def _complete_files(self) -> None:
-        """Sync each complete file, and create the empty files that follow it."""
+        """Sync each file that has been received in full, and advance to the next file.
+
+        A file of size 0 receives no bytes, so it is created here.
+        """
         while self._file < len(self._files) and self._written == self._files[self._file][1]:
             with (self.path / self._files[self._file][0]).open("ab") as file:
                 os.fsync(file.fileno())

@@ -191,8 +191,11 @@ class Transaction:
         return found
 
     async def unchecked(self, reading: Awaitable[T]) -> T:
-        """Await work whose reads, if it succeeds, are neither preconditions nor checked by `unchanged`. If it fails
-        they still count, so that an error caused by a concurrent write leads to another attempt."""
+        """Await `reading`, and if it succeeds, forget the reads that it made through this transaction.
+
+        Those reads then do not become preconditions and are not checked by `unchanged`. If `reading` raises, its reads
+        are kept, so that an error caused by a concurrent write leads to another attempt.
+        """
         read, relied_on = dict(self._read), len(self._relied_on)
         result = await reading
         self._read = read

@@ -69,7 +69,11 @@ def _ends_within(log: Path, block: bytes) -> bool:
 
 
 def _check_tail(log: Path, tail: bytes) -> None:
-    """Reject a tail whose first record overruns the file although it contains complete records: it was not torn."""
+    """Raise Corruption if a log's apparently incomplete last record really has a damaged length field.
+
+    `tail` starts at a record whose length extends beyond the end of the file, as after a power loss. The length is
+    damaged if the record's checksum matches the bytes that are present, or if a complete record follows within `tail`.
+    """
     if _checksum(tail[6:]) == _stored_checksum(tail, 0):
         raise _damaged(log, "a record's length is wrong")
     for position in range(1, len(tail) - _HEADER_BYTES):

@@ -144,7 +144,9 @@ class Hsm:
     async def _dispatch(self, order: HsmRequest) -> HsmResponse:
         """Run a request on an idle worker, or on a new one.
 
-        After a token outage, an existing session may no longer find keys, so only a new worker's failure is final.
+        After an outage of the token, a worker that logged in earlier may no longer find keys. If an idle worker fails
+        or reports a key error, it is killed and the request is retried on another. Only the failure of a newly started
+        worker reaches the caller.
         """
         while self._idle:
             process = self._idle.pop()

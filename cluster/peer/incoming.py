@@ -99,8 +99,8 @@ class Incoming:
     def _refuse_copy(self, session: Session) -> None:
         """Reject a second peer that presents the same node id, such as a clone of a running machine.
 
-        The peer at the address that this node dials keeps its session. If each new session replaced the other's,
-        neither peer could communicate.
+        The peer at the address that this node dials keeps its session. Normally a new session replaces the older one,
+        but the two machines would then keep disconnecting each other, and neither could communicate.
         """
         self._counters.refusals["runs_twice"] += 1
         self._log.warning(

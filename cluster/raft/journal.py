@@ -353,7 +353,9 @@ class Journal(LogEntries, JournalInterface):
         """Do nothing: the commit index is recovered from the state machine, which applies only committed entries."""
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802
-        """Return the index that is known to be committed without consulting the state machine."""
+        """Return the index of the last compacted entry, which is committed because only committed entries are
+        compacted.
+        """
         return self._base.index
 
     def clear(self) -> None:

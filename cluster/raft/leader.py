@@ -316,7 +316,8 @@ class Leadership:
     def _without_log(self, node_id: str) -> Entry | Position:
         """Mark a member as needing a snapshot (`snapshot_sender.py`), because the entries it needs were compacted.
 
-        Return a position that the member cannot have, so that AppendEntries only maintains contact meanwhile.
+        Return the leader's last log position, for use as the previous entry in AppendEntries. The member does not have
+        that entry and rejects the message, which therefore only serves as a heartbeat until the snapshot arrives.
         """
         progress = self.progress[node_id]
         if not progress.needs_snapshot:

@@ -464,7 +464,10 @@ class RaftNode:
         return self._running().restores.has(sha256)
 
     def give_up_content(self, sha256: bytes) -> Reception | None:
-        """Release an unpacked snapshot file if no restore needs it. The caller deletes it before unpacking another."""
+        """Release the staging store of an unpacked snapshot file, unless a restore is waiting for that file.
+
+        Return the released store, or None. The caller must discard it before unpacking another file.
+        """
         restores = self._running().restores
         return restores.drop() if restores.has(sha256) and restores.wanted != sha256 else None
 

@@ -85,8 +85,8 @@ class Proposals:
     def due(self) -> bool:
         """Whether the queued proposals should be appended now, together as one log entry.
 
-        While earlier entries are being replicated, proposals wait until they fill an entry, because an entry costs each
-        node the same however many batches share it.
+        Once `Limits.groups_in_flight` earlier entries are being replicated, proposals wait until there are enough to
+        fill an entry. Each entry has a fixed cost on every node, so fewer and larger entries are cheaper.
         """
         return bool(self._queue) and (
             len(self._appended) < self._groups_in_flight

@@ -1,13 +1,14 @@
 """The time of a follower's last confirmed contact with a quorum.
 
 The leader's messages report the age of its own quorum contact, but a follower cannot tell when a message was sent: it
-may have been delayed in transit, or in a socket while this process was paused. After a silence, reports are therefore
-ignored until a new ReadIndex request has been answered, which requires a quorum. Anything that the session delivers
-after that response was sent after it.
+may have been delayed in transit, or in a socket while this process was paused. After a silence, the follower therefore
+ignores these reports and sends a ReadIndex request, to which the leader can respond only with a quorum. A session
+delivers messages in order, so the messages that follow the response are recent, and their reports are trusted again.
 
-A slow leader is silent between any two messages, so its response always arrives after a newer request was sent. Such a
-response still proves contact at the time of its own request. Otherwise the followers of a leader that the election
-timeout tolerates would seal themselves.
+With a very slow leader, every gap between two messages counts as a silence, so the follower has always sent a newer
+request by the time a response arrives. The response to an older request is still accepted, as proof of contact at the
+time when that request was sent. Without this rule, followers would seal themselves for lack of quorum contact although
+their leader is still fast enough to avoid an election.
 """
 
 from __future__ import annotations

@@ -86,7 +86,10 @@ _log = structlog.get_logger(__name__)
 
 
 class _CondemnOnCorruption:
-    """A context manager that permanently marks the journal if its block finds the state corrupt or diverged."""
+    """A context manager that marks the journal as corrupt if its block raises Corruption or Diverged.
+
+    The mark is permanent: the node refuses to start with this journal again.
+    """
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
@@ -544,7 +547,10 @@ class Raft(Chassis):
         return timeout if self.eligible else timeout + self._timing.election_max_s
 
     def _note_step(self, now_s: float) -> None:
-        """Detect that the process was paused since the previous step, so that buffered messages may be stale."""
+        """Record the time of this step of the algorithm, and detect whether the process was paused since the last one.
+
+        After a pause, the messages that waited in the sockets may be stale.
+        """
         if now_s - self._stepped_s > self._timing.quorum_timeout_s:
             self._resumed_s = now_s
         self._stepped_s = now_s

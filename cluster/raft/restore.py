@@ -77,8 +77,9 @@ def before_restore(entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
 def fill(store: Store, records: Iterable[tuple[bytes, bytes]]) -> Iterable[int]:
     """Write a snapshot file's records to a staging store in batches, and sync at the end.
 
-    Yields each batch's size in bytes. The checksum of the records that every restore includes is stored with them, so
-    that they need not be read again while the state is being replaced.
+    Yields each batch's size in bytes. The checksum of the records is computed here and stored with them, so that they
+    need not be read again while the state is being replaced. It omits the records with plaintext names, such as the
+    seal configuration and the keyring, because a restore does not always take those from the file.
     """
     batch: list[tuple[bytes, bytes]] = []
     size = 0

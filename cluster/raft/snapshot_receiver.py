@@ -145,7 +145,10 @@ class SnapshotReceiver:
             self._continue_verification(current, current.verification)
 
     def _postpone(self, current: IncomingSnapshot, error: HoldfastError) -> None:
-        """Drop a snapshot that the disk rejected. The state is unchanged, and the leader offers the snapshot again."""
+        """Drop an incoming snapshot after a disk error that does not require stopping the node.
+
+        The state is unchanged, and the leader offers the snapshot again.
+        """
         if current is self._current:
             _log.error("snapshot_put_off", sender=current.sender, message=error.message)
             self.drop()

@@ -304,7 +304,8 @@ class _Run:
 
     records: the records in their stored form; None for a deletion.
     digests: the state digest after each entry.
-    revised: the keys of the cluster's own records (class CLUSTER), if the revisions of all records may have changed.
+    revised: keys to report as changed although they were not written. When changes from another cluster may have
+        altered the revision of every record, these are the keys of the cluster's own records (class CLUSTER).
     """
 
     def __init__(self, machine: StateMachine, meta: AppliedMeta) -> None:

@@ -27,7 +27,10 @@ FIRST_KEY = KeyClass.LOCAL.value
 
 
 class InconsistentState(Exception):
-    """The log entries belong to a full copy that this cluster received from a primary, and so cannot be passed on."""
+    """The requested log entries cannot be sent to a secondary, because they are part of a full copy.
+
+    This cluster wrote them while it was copying the data of its own primary, so its data was inconsistent at the time.
+    """
 
 
 class BacklogPart(msgspec.Struct, frozen=True):
@@ -86,7 +89,7 @@ class Backlog:
         """Return the changes after log index `index` for a secondary, or None if there are no later entries.
 
         `knows` must have accepted the index. The result covers whole entries, at least one, up to about `bytes_max`.
-        Raises InconsistentState.
+        Raise InconsistentState if an entry is part of a full copy that this cluster received from its own primary.
         """
         changes: list[Change] = []
         size = ahead = 0
@@ -106,7 +109,7 @@ class Backlog:
 def changes_of(entry: Entry, outcomes: Sequence[Outcome], extent: Extent) -> Iterator[Change]:
     """Yield the changes of a log entry's applied batches, limited to the keys that the secondary receives.
 
-    Raises InconsistentState.
+    Raise InconsistentState if the entry is part of a full copy that this cluster received from its own primary.
     """
     if entry.kind is not Kind.BATCHES:
         return

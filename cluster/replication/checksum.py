@@ -1,5 +1,8 @@
-"""The checksum of all replicated records: the state machine's sum over all records, minus the sum over the cluster's
-own. The hashes of the latter are cached, because retained unsent data can be large.
+"""The checksum of all replicated records, with which a primary and a secondary compare their data.
+
+It is the state machine's sum of the hashes of all records, minus the hashes of the per-cluster records, which are not
+replicated. Those hashes are cached, because the per-cluster records can be large: they include the unreplicated changes
+that a former primary saved after a failover.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The copy: synchronizes a secondary from any state, by comparing key ranges and reading those that differ.
+"""The full copy: synchronizes a secondary from any state, by comparing key ranges and reading those that differ.
 
-The primary keeps accepting writes meanwhile. The feed delivers them, starting at the position where the copy began.
+The primary keeps accepting writes meanwhile. The secondary receives those writes afterwards, by streaming the primary's
+log from the position at which the copy began.
 """
 
 from __future__ import annotations

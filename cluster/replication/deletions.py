@@ -69,8 +69,8 @@ def deletions_after(state: StateMachine, revision: int) -> Iterator[Deletion]:
 async def drop_overwritten(state: StateMachine, commit: Callable[[Batch], Awaitable[object]]) -> None:
     """Remove from the deletion journal the records that were written again since their deletion.
 
-    Call this before a full copy from a primary: if the copy removes such a record, for example because of a paths
-    filter, the outdated deletion would be taken for the cause.
+    Call this before a full copy from a primary. The copy may remove such a record, for example because a paths filter
+    excludes it. The outdated journal entry would then make it appear that the record had been deleted on purpose.
     """
     for prefix in (_OWN, _RECEIVED):
         cursor = prefix

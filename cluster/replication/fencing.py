@@ -1,7 +1,10 @@
-"""Fencing by `stop-writes-after`: when a primary must stop, and how long a promotion waits for that.
+"""Fencing by `stop-writes-after`: when a primary must stop writing, and how long a promotion waits for that.
 
-Each secondary's reports renew a lease, which the primary times from its own earlier response. A secondary that is being
-promoted stops reporting and waits until that lease has expired."""
+A primary may write only while every secondary has confirmed contact within `stop-writes-after`. A secondary confirms
+contact by echoing the primary's previous response in its next status report, and the primary measures the time from
+when it sent that response. A secondary that is being promoted stops reporting, and waits until the limit has passed, so
+that the two clusters never accept writes at the same time.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,8 @@ CLOCK_MARGIN = 1.25
 SIDE_EFFECT_S = 15.0
 """The deadline of one operation on an external system, such as revoking a database user, in seconds.
 
-A primary starts such operations only within half of `stop-writes-after` since its secondaries' last contact.
+A primary starts such an operation only if every secondary confirmed contact within half of `stop-writes-after`. A
+promotion waits long enough for an operation that started at the last moment to end.
 """
 
 _SEE_STATUS = "see `holdfast operator replication status`, on both sides"
@@ -39,7 +43,11 @@ class Fence:
         self._runtime = runtime
 
     def check_writes(self) -> None:
-        """Raise Unavailable if a secondary may have been promoted, or if none has the recent writes."""
+        """Raise Unavailable if `stop-writes-after` forbids this primary to write.
+
+        That is the case if a secondary has been silent for longer than the limit, and so may have been promoted, or if
+        no secondary is known to have all writes that are older than the limit.
+        """
         self._check(lease_fraction=1.0)
 
     def check_side_effects(self) -> None:
@@ -51,8 +59,11 @@ class Fence:
         self._check(lease_fraction=0.5)
 
     def alone_s(self) -> float:
-        """Return the age of the newest state that a secondary is known to have. If there are DR secondaries, only they
-        count."""
+        """Return how many seconds the most up-to-date secondary may be behind this primary; infinity if none has
+        reported.
+
+        If there are DR secondaries, performance secondaries are not considered.
+        """
         replication_state = self._state_tracker.current
         known = () if replication_state is None else replication_state.own_replicas() or replication_state.secondaries
         reports = (self._source.heard.get(entry.id) for entry in known)
@@ -91,9 +102,10 @@ class Fence:
 
 
 def _promotable(replication_state: ReplicationState) -> list[Secondary]:
-    """Return the secondaries that can have this primary's data, and so could be promoted in its place.
+    """Return the secondaries that this primary sends data to, any of which could be promoted in its place.
 
-    Those that do not yet know of this cluster's promotion are sent no data.
+    The result omits secondaries that have not yet been told of this cluster's own promotion, because they receive no
+    data from it until then.
     """
     return [
         secondary for secondary in replication_state.secondaries if secondary.id not in replication_state.announce_to

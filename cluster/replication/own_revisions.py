@@ -1,8 +1,9 @@
-"""Gives a secondary's own records revisions that do not depend on its primary.
+"""Gives a secondary's unreplicated records revisions that do not depend on its primary.
 
-A restored record stores no revision: it takes that of the last restore (`StateMachine.restored_at`). A secondary adopts
-that value from its primary, so its own restored records would get an earlier revision, or 0, which means "absent" in a
-precondition. They are therefore rewritten before a copy.
+A record that came from a snapshot restore stores no revision, and reports the revision of the last restore instead
+(`StateMachine.restored_at`). A secondary replaces `restored_at` with its primary's value. Its own restored records
+would then report an earlier revision, or 0, which means "absent" in a precondition. They are therefore rewritten, which
+gives each a stored revision, before a full copy from the primary.
 """
 
 from __future__ import annotations

@@ -158,7 +158,11 @@ _Filtered = TypeVar("_Filtered", Secondary, Invitation)
 
 
 def reserve_filters(holders: Iterable[Secondary | Invitation]) -> tuple[Invitation, ...]:
-    """Return unusable secondary tokens that only preserve the paths filters of `holders` for their secondary ids."""
+    """Return placeholder invitations that preserve the paths filters of these secondaries and invitations.
+
+    A placeholder has no secret and is already expired, so it cannot be redeemed. Its filter applies to the next
+    secondary token that is issued for the same id.
+    """
     return tuple(
         Invitation(id=holder.id, secret_hash=b"", expires_ms=0, mode=holder.mode, filter=holder.filter)
         for holder in holders
@@ -264,7 +268,11 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         return tuple(secondary for secondary in self.secondaries if secondary.mode is Mode.DR)
 
     def can_bound_loss(self) -> bool:
-        """Return whether a secondary that counts for the loss bound of `stop-writes-after` is sent data."""
+        """Return whether this primary sends data to a secondary, so that `stop-writes-after` can limit data loss.
+
+        If there are DR secondaries, only they are considered. A secondary that has not yet been told of this cluster's
+        promotion receives no data.
+        """
         return any(secondary.id not in self.announce_to for secondary in self.own_replicas() or self.secondaries)
 
     def with_following(self, part: ReplicationState) -> ReplicationState:

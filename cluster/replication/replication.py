@@ -98,7 +98,11 @@ class Replication:
         network.serve_remote(wire.SUPERSEDE, self._superseded)
         network.serve_remote(wire.PROPOSE, self._propose)
         self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
-        """Enforces and adapts the paths filters for a batch from a secondary with this id. Needs the keys."""
+        """A callback that updates the paths filters for a batch, such as one that creates a namespace.
+
+        It takes the batch and the id of the secondary that sent it (empty for this cluster's own batch), and returns
+        the amended batch and the updated filters by secondary id. It raises Sealed on a sealed node.
+        """
         self.shared_writes = SharedWrites(raft, self.receiver, self.state_tracker)
         """Proposes the writes of a performance secondary."""
 
@@ -147,7 +151,10 @@ class Replication:
         return following.superseded is None and bookmark is not None and bookmark.epoch == following.epoch.id
 
     async def commit_write(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
-        """Commit a batch of this cluster, with the changes to the paths filters that it requires. Raises as `check`."""
+        """Commit a batch that this cluster evaluated, together with the paths filter updates that it requires.
+
+        Raise Unavailable if this cluster may not write (see `check`).
+        """
         self.check(batch)
         if (
             self.amend_filters is not None

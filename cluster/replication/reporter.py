@@ -34,7 +34,10 @@ OnReported = Callable[[wire.Reported], Awaitable[None]]
 
 @dataclass(frozen=True)
 class _Checkpoint:
-    """A revision of the primary's epoch, and the revision of this cluster that includes it."""
+    """A revision of the primary, paired with this cluster's own revision at a time when it had applied that one.
+
+    epoch: the id of the primary's tenure that `primary_revision` belongs to.
+    """
 
     epoch: str = ""
     primary_revision: int = 0
@@ -110,8 +113,12 @@ class Reporter:
         return max(0.0, EVERY_S - (self._runtime.monotonic() - now_s))
 
     def _track_heirs(self, bookmark: Bookmark | None) -> int:
-        """Return a revision of the primary that all of this cluster's DR secondaries have reached. They report
-        revisions of this cluster, so checkpoints translate between the two."""
+        """Return a revision of the primary that all of this cluster's DR secondaries have reached, or 0 if none is
+        known.
+
+        The DR secondaries report their progress in this cluster's revisions, not the primary's. A _Checkpoint pairs the
+        two numbers: once all DR secondaries have reached its own revision, they also have its revision of the primary.
+        """
         if bookmark is None:
             return 0
         if self._source.replicated_revision() >= self._heirs_next.own_revision:

@@ -147,7 +147,11 @@ class Secondaries(ReplicationStateWriter):
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
     async def apply_secondary_report(self, name: str, site: Site, heirs: tuple[Site, ...]) -> None:
-        """Store a secondary's reported nodes and DR secondaries. One of those DR secondaries may have replaced it."""
+        """Store the node addresses and the DR secondaries (`heirs`) that the secondary `name` has reported.
+
+        The report is accepted from the registered cluster, or from one of its DR secondaries, which may have been
+        promoted in its place. A report from any other cluster is ignored.
+        """
         replication_state = self._primary()
         secondary = next((entry for entry in replication_state.secondaries if entry.id == name), None)
         if secondary is None or site.cluster_id not in {

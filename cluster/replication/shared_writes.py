@@ -99,8 +99,11 @@ class SharedWrites:
         return self._raft.state.feature_level >= FeatureLevel.V0_3
 
     async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
-        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
-        FailedPrecondition if the paths filter excludes the mount with this physical prefix."""
+        """Wait until this node has every write that the primary acknowledged before the call.
+
+        Raise Unavailable if the primary does not respond in time. Raise FailedPrecondition if `mount`, the storage key
+        prefix of a mount, is given and this secondary's paths filter excludes that mount.
+        """
         self._check_leads()
         empty = Batch(preconditions=(Precondition(mount, 0),) if mount else ())
         try:

@@ -32,8 +32,10 @@ PAGE_BYTES = 1024 * 1024
 """The approximate size limit of the records in one response."""
 
 PACE_S = 0.01
-"""The minimum interval between small responses to a secondary, because a response costs as much as the writes in it. An
-isolated write is not delayed.
+"""The minimum interval between small responses to a secondary, in seconds.
+
+Each response has a fixed cost, so frequent writes are collected into fewer responses. A write after an idle period is
+sent immediately.
 """
 
 PACED_ENTRIES = 64

@@ -248,7 +248,11 @@ class Transitions(Secondaries):
         return held
 
     async def _become_primary(self, synced_ms: int | None = None) -> ReplicationState:
-        """Complete a promotion. `promoting` must already be stored, which invalidates in-flight replication batches."""
+        """Complete a promotion by storing the replication state of a primary.
+
+        The state's `promoting` flag must already be stored. That write makes any batch from the old primary that is
+        still in flight conflict.
+        """
         replication_state = self._state_tracker.current
         part = None if replication_state is None else replication_state.following
         assert replication_state is not None
@@ -289,7 +293,8 @@ class Transitions(Secondaries):
     def _with_fence(self, primary: ReplicationState, stop_writes_after_s: int) -> ReplicationState:
         """Return a new primary's replication state with the old primary's `stop-writes-after` limit.
 
-        This needs feature level 2, because a 0.2.0 leader would reject writes until a secondary follows.
+        Below feature level 2 the limit is not carried over. A node that runs release 0.2.0 could then become the
+        leader, and it would reject all writes until a secondary replicates from the new primary.
         """
         if not stop_writes_after_s or self._raft.state.feature_level < FeatureLevel.V0_3:
             return primary

@@ -1,5 +1,6 @@
-"""Undo data: the records that a copy replaces, kept until the state is consistent again. A secondary that loses its
-primary during a copy can roll back and be promoted.
+"""Undo data: the records that a full copy from the primary replaces, kept until the copy is complete.
+
+A secondary that loses its primary during a full copy can thus return to its earlier, consistent data and be promoted.
 """
 
 from __future__ import annotations

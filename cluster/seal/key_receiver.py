@@ -214,7 +214,10 @@ class KeyReceiver:
             raise PermissionDenied("the root key is accepted from current members only")
 
     async def _await_contact(self) -> None:
-        """Wait for any election to finish: unsealing nodes can trigger a leadership transfer."""
+        """Wait briefly for quorum contact, and raise NoLeader if there is none.
+
+        Contact may be interrupted by an election, because unsealing other nodes can trigger a leadership transfer.
+        """
         for _ in range(_CONTACT_CHECKS):
             if self._in_contact:
                 return

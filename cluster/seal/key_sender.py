@@ -30,7 +30,11 @@ OFFER_CALL = "seal.offer"
 """The peer call with which an unsealed member offers the root key. Takes no payload or CATCH_UP."""
 
 CATCH_UP = b"catch up"
-"""The payload of a root key offer after a rotation, which the member must apply before it says if it needs the key."""
+"""The payload of a root key offer that follows a root key rotation.
+
+It makes the receiving member catch up with the leader's log before it responds. Until the member has applied the
+rotation, it is still unsealed with the old key and would decline the offer.
+"""
 
 DELIVER_CALL = "seal.deliver"
 """The peer call with which a member delivers the root key that it offered. Takes a Delivery; returns nothing."""

@@ -174,7 +174,7 @@ class Rekey:
     async def submit_share(self, nonce: str, text: str, *, deadline: float | None = None) -> RekeyStatus | NewShares:
         """Submit a current share. The share that reaches the threshold returns the new shares.
 
-        answer_by: the event loop time at which to stop waiting for the commit, so that the response with the new shares
+        deadline: the event loop time at which to stop waiting for the commit, so that the response with the new shares
             is still delivered.
 
         Raises InvalidArgument (wrong nonce), ShareRejected or FailedPrecondition. NotLeader, NoLeader, Overloaded and
@@ -247,9 +247,10 @@ class Rekey:
             return self._status(view)
 
     async def recover(self, nonce: str, root_key: bytes, *, deadline: float | None = None) -> NewShares:
-        """Generate the rekey's new shares from a root key that was obtained without shares.
+        """Generate the rekey's new shares, authorized by the root key itself instead of the current shares.
 
-        Raise FailedPrecondition if the key differs from this node's root key.
+        The caller obtains `root_key` from an auto-unseal provider. Raise FailedPrecondition if it differs from this
+        node's root key, or if new shares already await verification.
         """
         async with self._lock:
             view = await self._store.open()

@@ -34,7 +34,8 @@ async def commit(
 
     in_effect: returns whether the local state proves that the batch took effect. It may raise if the state proves that
         it never will.
-    news_of: a key that the batch changes.
+    news_of: a storage key that the batch writes. While the outcome is unknown, a change of this key triggers a new
+        check.
     wait_s: the maximum time to wait for a definite outcome.
 
     Raises NotLeader, NoLeader, Overloaded or InvalidArgument if nothing was changed, and OutcomeUnknown otherwise.

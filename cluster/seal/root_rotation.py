@@ -56,10 +56,10 @@ class RootRotation:
         await self._recipients()
 
     async def prepare(self, new_root_key: bytes) -> Batch:
-        """Return the batch to commit together with the seal of `new_root_key`. This node stays unsealed when it
-        applies.
+        """Return the batch that rotates the root key, to be committed with the seal configuration for `new_root_key`.
 
-        Raise FailedPrecondition if `check` fails or an auto-unseal provider does not respond.
+        This node is given the new key in advance, so unlike the other nodes it stays unsealed when it applies the
+        batch. Raise FailedPrecondition if `check` fails or an auto-unseal provider does not respond.
         """
         renewal = await self._renew_wraps(new_root_key)
         recipients, unchanged = await self._recipients()

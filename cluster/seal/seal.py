@@ -278,7 +278,10 @@ class SealManager:
         return self._keys.with_root_key(use)
 
     def expect_root_key(self, root_key: bytes) -> None:
-        """Stay unsealed if a rotation to this root key is applied. Raises as `barrier`."""
+        """Hold the new root key of a pending rotation, so that this node stays unsealed when it applies the rotation.
+
+        Raises Uninitialized or Sealed.
+        """
         _ = self.barrier
         self._expected_root_key = root_key
 

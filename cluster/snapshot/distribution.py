@@ -33,7 +33,10 @@ FETCH_CALL = "snapshot.fetch"
 PREPARE_CALL = "snapshot.prepare"
 """The peer call that makes a member fetch a snapshot file and unpack it for a restore. Takes a Prepare."""
 NEEDED_CALL = "snapshot.needed"
-"""Check whether the callee's log contains a restore of a file. Its SHA-256 -> one byte."""
+"""The peer call that asks whether a member's log contains a restore of a snapshot file.
+
+Takes the file's SHA-256; returns one byte, which is 0 if the log does not.
+"""
 
 PART_BYTES = 512 * 1024
 CALL_TIMEOUT_S = 30.0

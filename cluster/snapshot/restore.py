@@ -83,10 +83,13 @@ class Restorer:
         self._lock = asyncio.Lock()
 
     async def restore(self, sha256: bytes, *, holder: str, force: bool) -> Restored:
-        """Replace the cluster's state with the file that `holder` has.
+        """Replace the cluster's state with the snapshot file that has this SHA-256.
 
-        Raises FailedPrecondition if the keys do not match, Unavailable if no majority can stage the content, NotLeader
-        or Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
+        holder: the id of the node that has the file.
+        force: restore the file even if its keys differ from the cluster's.
+
+        Raises FailedPrecondition if the keys do not match, Unavailable if no majority can unpack the file, NotLeader or
+        Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
         """
         if self._lock.locked():
             raise Conflict("a restore is in progress: wait until it is done, and check its outcome")

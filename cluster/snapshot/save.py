@@ -143,7 +143,7 @@ class SnapshotMaker:
         )
 
     def pacer(self) -> Pacer:
-        """Return a rate limiter for one pass."""
+        """Return a rate limiter for one pass over the snapshot's records."""
         return Pacer(self._bytes_per_s, self._runtime.monotonic)
 
 

@@ -1,6 +1,7 @@
 """The `age` provider: the key is a file on the node. For development only, since the node's files suffice to unseal.
 
-Uses X25519 (age-encryption.org/v1) through pyrage. age has no associated data, so our envelope enforces the binding.
+Uses X25519 (age-encryption.org/v1) through pyrage. age has no associated data, so only the outer encryption in
+`envelope.py` binds the stored root key to this cluster and provider.
 """
 
 from __future__ import annotations

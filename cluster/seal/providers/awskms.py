@@ -1,6 +1,7 @@
 """The `awskms` provider: a symmetric AWS KMS key, through boto3.
 
-The binding is the encryption context, which KMS authenticates and records in CloudTrail.
+The cluster id and the provider's type and name are sent as the encryption context, which KMS authenticates and records
+in CloudTrail.
 """
 
 from __future__ import annotations

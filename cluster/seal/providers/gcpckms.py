@@ -1,6 +1,7 @@
 """The `gcpckms` provider: a symmetric Google Cloud KMS key, through Google's SDK.
 
-The binding is the additional authenticated data. The ciphertext identifies its key version.
+The cluster id and the provider's type and name are sent as additional authenticated data. The ciphertext identifies its
+key version.
 """
 
 from __future__ import annotations

@@ -167,8 +167,9 @@ class ProviderWraps:
     async def renewed(self, root_key: bytes) -> Renewal:
         """Wrap a new root key with every provider, for the batch that rotates the root key. Leader only.
 
-        Each provider gets a new wrapping key, so knowing the old root key reveals nothing. Raise FailedPrecondition
-        naming a provider that fails: its wrap would become useless, so it must be removed first.
+        Each provider gets a new intermediate key (see `envelope`), so the keys that protected the old root key do not
+        decrypt the new one. If a provider fails, raise FailedPrecondition with its name. It could not unseal the
+        cluster after the rotation, so the operator must remove it first.
         """
         providers, revision = await self._read()
         checks = (Precondition(PROVIDERS_KEY, revision),)
