@@ -170,9 +170,12 @@ def _file_in_memory(name: bytes) -> int:
 
 
 def _noted(seen: int) -> bytes:
-    """Return the token's tag in the library's replay cache, which is the same however the ticket is wrapped.
+    """Return the tag that the Kerberos library wrote to its replay cache for the token that it just verified.
 
-    The cache file was empty before, so it ends with this record: a 12-byte tag and a timestamp. Raises GssError.
+    The tag is the same however the ticket is wrapped, so it identifies a replayed token. Raises GssError if the cache
+    has no entry.
+    seen: the descriptor of the cache file. The file was empty before the verification, so it ends with this token's
+        record: a 12-byte tag and a timestamp.
     """
     ends = os.fstat(seen).st_size
     if ends < 32:

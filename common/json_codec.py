@@ -134,7 +134,10 @@ _DECODER = json.JSONDecoder(parse_float=number)
 
 
 def _decoder_for(data: bytes, decoder: json.JSONDecoder) -> json.JSONDecoder:
-    """Return the decoder, or an equivalent one in Python if this thread must not hold the GIL for that long."""
+    """Return `decoder`, or an equivalent pure Python decoder for a very large text if `share_gil` was called.
+
+    The C decoder would hold the GIL for the whole text, and so block the event loop.
+    """
     if not _THREAD.shares_gil or estimate_values(data) <= VERY_MANY_VALUES:
         return decoder
     in_python: Any = json.JSONDecoder(

@@ -3,8 +3,8 @@
 There is one such thread per process, because there is one GIL: each further thread would slow the event loop down and
 finish nothing sooner. Its queues are bounded by the limit on requests in flight.
 
-Parsed JSON takes up to 50 times the memory of its text. So the largest texts are parsed only when no other work waits:
-requests that already hold parsed data finish first, and those of a burst wait as bytes.
+Parsed JSON takes up to 50 times the memory of its text, so the largest texts are parsed only when no other work waits.
+Requests that already hold parsed data therefore finish first, and a burst of large requests waits unparsed.
 """
 
 from __future__ import annotations

@@ -71,8 +71,9 @@ class ClientTrust:
         self._tables: frozenset[bytes] = frozenset()
         self._mounts: tuple[bytes, ...] = ()
         self._applied_meanwhile: set[bytes] | None = None
-        """The storage keys that changed while the trusted CAs were being recomputed, before their dependencies are
-        known.
+        """The storage keys that changed while the trusted CAs were being recomputed; None at other times.
+
+        They are checked afterwards, because only then is it known which storage keys the CA list depends on.
         """
         self._changed = asyncio.Event()
         self._changed.set()

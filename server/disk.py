@@ -151,9 +151,10 @@ class DiskWatch:
         return min(measurements)
 
     async def _lead(self, *, still_low: bool) -> None:
-        """Record which members are low on space, and transfer leadership to one that is not.
+        """Record which members are low on space and, if this leader is low, transfer leadership to one that is not.
 
-        The transfer waits for the second check, because disks of equal size fill up within the same second.
+        still_low: whether the previous check also found this node low. The transfer waits for that, because disks of
+            equal size fill up within the same second, so the other members may be about to report low space too.
         """
         self._room.low_members = self._consensus.low_on_disk()
         if not self._room.low:

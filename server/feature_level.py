@@ -75,7 +75,10 @@ class FeatureLevelManager:
         )
 
     async def step(self) -> float:
-        """On a secondary's leader, update the level that the reports to the primary declare as supported."""
+        """On a secondary's leader, update the supported feature level that this cluster reports to its primary.
+
+        It is the highest level that all members of this cluster, and all of its own secondaries, support.
+        """
         reporter = self._replication.reporter
         if not (self._raft.leads() and self._replication.state_tracker.secondary):
             reporter.supported_level = UNKNOWN

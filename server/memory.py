@@ -40,7 +40,10 @@ SMALL_BLOCKS = 8000
 """How many freed blocks of each size class of Python's allocator are overwritten after sealing."""
 
 KEY_SIZE_MAX, KEY_BLOCKS = 128, 48_000
-"""The size classes that can hold keys get more blocks, because a newly started node has more of them free."""
+"""The largest size class, in bytes, that can hold a key, and how many freed blocks of each such class are overwritten.
+
+The number is higher than for other size classes, because a newly started node has more free blocks of these sizes.
+"""
 
 LARGE_BYTES_MAX = 64 * 1024 * 1024
 """The maximum amount of malloc's free memory that is overwritten."""

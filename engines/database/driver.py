@@ -93,12 +93,12 @@ class Driver(Protocol):
     async def drop(
         self, target: Target, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        """Disable the logins of all users and terminate their sessions, then run each user's revocation statements.
+        """Disable the logins of `users` and terminate their sessions, then run each user's revocation statements.
 
-        The statements run even if no account has the user's name, but an error that only says so is not a failure.
-
-        A failure for one user does not affect the others. Returns None (dropped) or the error for each user, omitting
-        users that were not reached before the deadline. An error that affects all users is raised as in `run`.
+        A user's statements run even if the database has no account with that name. In that case, an error that only
+        reports the missing account does not count as a failure. A failure for one user does not affect the others.
+        Returns None (dropped) or the error for each user, omitting users that were not reached before the deadline. An
+        error that affects all users is raised as in `run`.
         """
         ...
 

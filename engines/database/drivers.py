@@ -92,7 +92,7 @@ class Connections:
     async def _slot(self, config: Config, until: Deadline, *, reserve: bool = False) -> AsyncIterator[None]:
         """Hold one of the database's connection slots. Raises NothingDone if none becomes free in time.
 
-        reserve: apply the lower limit that leaves one connection for revocations, however much else is waiting.
+        reserve: use a limit that is one below the configured limit, so that one connection remains for revocations.
         """
         limit = config.max_open_connections or CONNECTIONS_MAX
         semaphore = self._slots.setdefault(

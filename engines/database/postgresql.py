@@ -121,7 +121,11 @@ class PostgresDriver:
         existing: Sequence[str],
         until: Deadline,
     ) -> dict[str, HoldfastError | None]:
-        """Drop users. Those without their own statements share a transaction, which costs much more than a drop."""
+        """Drop users, and return None (dropped) or the error for each.
+
+        Users without custom revocation statements are dropped in one shared transaction, because a transaction costs
+        much more than dropping a user.
+        """
         if len(batch := [name for name in existing if not statements[name]]) > 1:
             with contextlib.suppress(_RolledBack):
                 await self._commit(connection, target, [lockout.for_each_user(batch, _TRY_DROP)], until)
@@ -186,8 +190,8 @@ class PostgresDriver:
         """Run statements in a transaction, and retry after a conflict with another session.
 
         Raises _RolledBack if nothing was changed, and otherwise the library's error.
-
-        wait: also retry after a lock timeout, once the users that the statements name no longer lock their own roles.
+        wait: also retry after a lock timeout. Before that retry, abort any uncommitted role change by which a user
+            named in the statements locks its own role.
         """
         # Concurrent grants on one table fail. Any user could take a lock in the database, so this one is local.
         lock = self._locks.setdefault(target.url, asyncio.Lock())

@@ -71,7 +71,7 @@ _NOT_DISABLED = """SELECT rolname FROM pg_roles WHERE rolname = ANY (%s) AND rol
 _SESSIONS = """SELECT pid, usename FROM pg_stat_activity WHERE usename = ANY (%s)
   UNION SELECT pid, NULL FROM pg_locks
   WHERE locktype = 'virtualxid' AND pid NOT IN (SELECT pid FROM pg_stat_activity)"""
-"""Lists the sessions of some users, and without a name the sessions that are still logging in."""
+"""The SQL that lists the sessions of the given users, and all sessions that are still logging in (with a NULL name)."""
 
 _BLOCKING_USERS = f"""SELECT usename FROM pg_stat_activity JOIN ({_ROLE_WRITERS}) writer USING (pid)
   JOIN pg_roles ON rolname = usename

@@ -215,7 +215,10 @@ class Accounts(Folder[Account]):
         schedule_deletion(view, ctx.random_bytes(12).hex(), deletion, ctx.now.timestamp())
 
     def _deletion(self, ctx: HandlerContext, account: Account, *, key_only: bool) -> PendingDeletion:
-        """Return the Google Cloud resources to delete for an account. IAM bindings still in use are spared later."""
+        """Return the Google Cloud resources to delete for an account; with `key_only`, just its key.
+
+        The result may include IAM bindings that are still in use. Those are excluded later, before any role is revoked.
+        """
         return PendingDeletion(
             email=account.email,
             key=fingerprint(account.private_key) if account.private_key else "",

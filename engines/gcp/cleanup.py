@@ -60,10 +60,11 @@ class Cleanup:
     def _remove(
         self, api_context: ApiContext, deletion: PendingDeletion, revoked: str, retained: str, until: Deadline
     ) -> bool:
-        """Delete the account or key, revoke roles, and return whether the account or key was found.
+        """Delete the account or key, revoke the `revoked` IAM bindings, and return whether the account or key was
+        found.
 
-        The `retained` roles are granted again, because an earlier attempt may have overlapped with the write that
-        stored them.
+        retained: the bindings that must survive. They are granted again, because an earlier attempt at this deletion
+            may have revoked them while a concurrent write of a static account was granting them.
         """
         google, email, found = self._google, deletion.email, list[bool]()
 

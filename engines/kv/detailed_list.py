@@ -21,7 +21,8 @@ PAGE_SIZE_MAX = 100
 SCANNED_MAX = 1000
 """The most secrets that one unsorted list page returns, and how many are examined before a page ends early.
 
-An early page ends at the next position whose cursor reveals no name that is hidden from the caller.
+A page's cursor is a name, which the caller sees. After this many secrets, the page therefore ends at the first position
+where the cursor does not reveal a name that is hidden from the caller.
 """
 
 
@@ -87,9 +88,10 @@ class DetailedLister(Lister):
 
 
 def _cursor_between(previous: str, following: str, listed: list[str]) -> str:
-    """Return a cursor that continues at `following`, or "" if every such cursor would reveal a hidden name.
+    """Return a list cursor that lies between the names `previous` and `following`, or "" if none is safe to return.
 
-    The caller knows the listed names, and may list the names directly below the request's folder.
+    A cursor is safe if it is a name that the caller may know: one that this page returns (`listed`), or one directly
+    below the request's folder, which the caller may list.
     """
     if listed[-1:] == [previous] or "/" not in previous.removesuffix("/"):
         return previous

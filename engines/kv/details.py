@@ -38,7 +38,11 @@ def select_version(data: dict[str, Any], secret: Secret) -> int:
 
 
 async def select_version_to_read(ctx: HandlerContext, secret: Secret) -> int:
-    """Like `select_version`. A policy's restrictions on `version` apply to an older version however it is selected."""
+    """Return the version number to read, as `select_version` does, and authorize reading that version.
+
+    If `version_id` or `stage` selects a version other than the current one, the caller's policies are checked as if the
+    request had set `version` to its number. A restriction on that parameter therefore cannot be bypassed.
+    """
     number = select_version(dict(ctx.data), secret)
     if number != secret.current and not ctx.data["version"]:
         await ctx.authorize(READ, implied={"version": number})

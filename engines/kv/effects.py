@@ -20,7 +20,10 @@ _WITH_DATA = (
 """The API routes that write a secret's data and can change its settings in the same request."""
 
 _EXPOSING = (Via(_UPDATE_METADATA, in_handler=True), Via(_PATCH_METADATA, Check.GRANTED, in_handler=True), *_WITH_DATA)
-"""The routes that change who can decrypt a secret. The right to patch, which tagging needs, is not enough."""
+"""The routes that can change who is able to decrypt a secret.
+
+Permission to patch the secret's metadata, which a caller needs just to set tags, does not by itself allow this change.
+"""
 
 LIST = Effect("secret.list", "list metadata/{path...}")
 READ = Effect("secret.read", "read data/{path...}", (Via("read backup/{path...}", Check.NOT_EXCLUDED),))

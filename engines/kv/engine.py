@@ -92,7 +92,8 @@ PLAIN, VERSIONED = "1", "2"
 """The values of the mount option `version`. The default is versioned."""
 
 VERSIONED_SECRETS = "versioned secrets"
-"""The name by which typed APIs require a KV version 2 mount (`PathSpec.serves`)."""
+"""The label of this engine's paths (`PathSpec.serves`). Typed APIs require it, so they reach only KV version 2 mounts.
+"""
 
 _EMPTY_RESPONSE = Response()
 
@@ -174,7 +175,11 @@ async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 class _CachedSecret:
-    """A cache entry: a secret's parsed metadata, and values derived from its responses by (version, readable)."""
+    """A cache entry for one secret.
+
+    secret: its parsed metadata.
+    derived: values computed from its read responses, keyed by version number and by whether the version is readable.
+    """
 
     __slots__ = ("derived", "secret")
 

@@ -16,7 +16,7 @@ _CACHED_FOLDERS_MAX = 1024
 
 
 class _Folder(enum.IntEnum):
-    """What a caller may learn about the names in a folder, in ascending order."""
+    """How much a caller may learn about the names in a folder. The members are ordered from least to most access."""
 
     RESTRICTED = enum.auto()
     """The caller may learn no names in the folder, because a policy rule denies listing it."""
@@ -26,10 +26,11 @@ class _Folder(enum.IntEnum):
 
 
 class NameFilter:
-    """Decides which names a request that may list one folder can learn at any depth below that folder.
+    """Decides which names a recursive list may reveal to a caller that is allowed to list the request's folder.
 
-    Names are relative to the request's folder. reads: the path prefix at which secrets are read, such as "data/".
-    lists: the effect of listing a folder.
+    Names are relative to the request's folder.
+    reads: the path prefix at which secrets are read, such as "data/".
+    lists: the operation that policies are checked for when a subfolder is listed.
     """
 
     def __init__(self, ctx: HandlerContext, reads: str, lists: Effect) -> None:

@@ -123,7 +123,10 @@ def purge_index_key(secret: Secret, purged: datetime) -> str:
 
 
 def _first_version(plain: UnversionedSecret, secret_id: str) -> Secret:
-    """Represent an unversioned secret as a secret with one version. With an empty id, its data stays under meta/."""
+    """Represent an unversioned secret as a secret with one version.
+
+    An empty `secret_id` means that the secret is not converted in storage: its data remains in the record meta/<path>.
+    """
     versions = {1: Version(plain.written)}
     return Secret(id=secret_id, created=plain.written, updated=plain.written, newest=1, versions=versions)
 

@@ -34,7 +34,7 @@ async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -
 
 
 async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: Effect) -> None:
-    """Raise PermissionDenied if the secret's resource policy denies an effect to every principal.
+    """Raise PermissionDenied if the secret's resource policy denies the operation `effect` to every principal.
 
     This is the check for periodic work, which has no caller.
     """
@@ -170,13 +170,14 @@ def _parse_principal(principal: str) -> tuple[str, str] | None:
 
 
 def _principal_matches(principal: str, caller: Caller, *, exempts: bool) -> bool:
-    """Return whether an ARN matches the caller.
+    """Return whether a principal's ARN in a resource policy matches the caller.
 
     A user matches the entity with that name, a role matches tokens with that policy, and an account matches everyone.
+    exempts: whether the ARN is a NotPrincipal, so that a match exempts the caller from the Deny statement.
 
-    exempts: the ARN is a NotPrincipal, so a match lifts the denial. Doubt is always resolved towards denial: only a
-        Principal matches by wildcard, without the case of an entity's name, or, in a policy that was stored before
-        unsupported principals were rejected, matches everyone.
+    Ambiguous cases result in denial. A Principal may use wildcards and ignores the case of an entity's name, whereas a
+    NotPrincipal must name the entity exactly. An unsupported ARN, which only an older stored policy can contain,
+    matches everyone as a Principal and nobody as a NotPrincipal.
     """
     parsed = _parse_principal(principal)
     if parsed is None:

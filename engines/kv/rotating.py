@@ -113,7 +113,11 @@ class _RotationStep:
         return secret
 
     async def _begin(self) -> Rotation:
-        """Start a scheduled rotation. A value written since the last rotation counts as a rotation."""
+        """Start a scheduled rotation, or reschedule it if it is not due yet.
+
+        If the schedule is an interval, and a new value was written since the last rotation, the interval restarts at
+        the time of that write.
+        """
         rotation, secret = self._rotation, await self._secret()
         written = secret.versions[secret.current].created.timestamp() if secret.current else 0
         if rotation.rotation_period and written > rotation.rotated:

@@ -176,7 +176,10 @@ def start_fields(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
 
 
 def _check_known_as(ctx: HandlerContext, secret: Secret) -> None:
-    """Raise InvalidArgument if `known_as` names another secret, which the rotator could modify for the caller."""
+    """Raise InvalidArgument unless the request's `known_as` is empty or is this secret's path or ARN.
+
+    The rotator receives `known_as` as the secret to rotate. A caller could otherwise make it modify another secret.
+    """
     name, path = ctx.data["known_as"], ctx.fields["path"]
     arns = f"-{arn_suffix(secret.id)}", f":{path}-{arn_suffix('')}"  # the second is for an unversioned secret
     if name and name != path and not name.endswith(arns):

@@ -35,7 +35,10 @@ def to_store(labels: Mapping[str, int], newest: int, versions: Container[int]) -
 
 
 def attach_labels(labels: Mapping[str, int], wanted: Iterable[str], number: int) -> dict[str, int]:
-    """Return the labels after attaching `wanted` to a version. If AWSCURRENT moves, AWSPREVIOUS takes its place."""
+    """Return the stage labels after attaching the labels `wanted` to version `number`.
+
+    If AWSCURRENT moves, AWSPREVIOUS is attached to the version that was current before.
+    """
     after = {**labels, **dict.fromkeys(wanted, number)}
     before = labels.get(CURRENT)
     if before is not None and after[CURRENT] != before:

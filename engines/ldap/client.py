@@ -102,7 +102,7 @@ def _undo(connection: Any, step: Step, until: Deadline) -> None:
 
 
 def _split(step: Step) -> list[Step]:
-    """Split a modification into its changes, and a deletion of several values into one deletion for each."""
+    """Split an LDAP modify operation into one operation per attribute change, and one per deleted value."""
     return [
         Step(step.dn, step.how, ((how, name, part),))
         for how, name, values in (step.changes if step.how == "modify" else ())
@@ -111,9 +111,10 @@ def _split(step: Step) -> list[Step]:
 
 
 def _is_removed(connection: Any, step: Step) -> bool:
-    """Return whether a step deletes one value that the entry does not have.
+    """Return whether an LDAP operation only deletes one attribute value, and the entry already lacks that value.
 
-    Active Directory rejects the removal of a user who is not in the group with a result that does not say why.
+    This check is needed because Active Directory returns an unspecific error for removing a user from a group that the
+    user is not in.
     """
     if step.how != "modify" or [(how, len(values)) for how, _, values in step.changes] != [("delete", 1)]:
         return False

@@ -10,7 +10,7 @@ from holdfast.engines.pki.records import Index
 
 
 def _vault_routes(*patterns: str) -> tuple[Via, ...]:
-    """Describe Vault's alternative API paths for a PKI operation, so that the rules on its main path cover them."""
+    """Describe Vault's other API paths for a PKI operation, so that the rules on its canonical route cover them."""
     return tuple(Via(f"update {pattern}", Check.NOT_EXCLUDED) for pattern in patterns)
 
 

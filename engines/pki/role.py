@@ -183,7 +183,10 @@ _SUBJECT_RULES = {"subject_order": VAULT_ORDER, "serial_number_source": JSON_OR_
 def role_from_request(data: Mapping[str, Any], current: Role | None, level: FeatureLevel) -> Role:
     """Build a role from request parameters. Raise InvalidArgument if they are invalid.
 
-    current: the role that is replaced. It keeps issuing the same DN unless the request says otherwise.
+    current: the role that is replaced, if any. Subject settings (`_SUBJECT_RULES`) that the request omits are copied
+        from it, so that the role's certificates keep the same distinguished name.
+    level: the cluster's feature level. Subject settings that differ from the behavior before release 0.3 require that
+        release's level.
     """
     values = {name: data[name] for name in ROLE_FIELDS} | {"key_type": data["key_type"] or keys.DEFAULT_KEY_TYPE}
     for name, default in _SUBJECT_RULES.items():

@@ -67,9 +67,11 @@ def derive(secret: bytes, context: bytes, length: int) -> bytes:
 
 
 def cbc_key(version: Version, secret: bytes) -> bytes:
-    """Return the key that a version uses for AES-CBC.
+    """Return the key that a version uses for AES-CBC: one derived from `secret` if the version has `separate_cbc`.
 
-    CBC with a chosen IV applies the block cipher to any block, which yields GCM's key stream under the same key."""
+    The keys are separated because CBC encryption with a chosen IV lets a caller encrypt any single block. With a shared
+    key, the caller could compute AES-GCM's key stream that way, and decrypt GCM ciphertexts.
+    """
     if not version.separate_cbc:
         return secret
     return HKDF(hashes.SHA256(), len(secret), salt=b"holdfast transit", info=b"AES-CBC").derive(secret)

@@ -11,7 +11,7 @@ _ADD_VERSION = "update versions/{name}"
 def _jose(*operations: str, value: str) -> Via:
     """Declare `jose/<operation>/<name>` as another route to some key operations, so that their policy rules cover it.
 
-    value: the name of the input parameter on the operation's main route.
+    value: the name of the input parameter on the operation's canonical route.
     """
     renamed = {"value": value, "version": "key_version", "aad": "associated_data"}
     return Via("update jose/{operation}/{name}", captures={"operation": operations}, renamed=renamed)

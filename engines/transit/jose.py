@@ -60,7 +60,10 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None:
-    """Authorize CBC encryption under a key that GCM uses too, which amounts to decryption: see `ciphers.cbc_key`."""
+    """Require permission to decrypt for an AES-CBC encryption with a key version that has no separate CBC key.
+
+    CBC encryption with a chosen IV lets the caller decrypt AES-GCM ciphertexts of the same key (see `ciphers.cbc_key`).
+    """
     if not await ctx.allows(Operation.UPDATE, f"jose/{DECRYPT}/{ctx.fields['name']}"):
         raise PermissionDenied(
             "permission denied: this key version has no separate AES-CBC key, so CBC encryption also needs update on"

@@ -70,8 +70,12 @@ def new_id(context: KeyContext) -> str:
 
 
 async def with_separate_cbc(view: StorageView, key: Key, version: Version) -> Version:
-    """Give a generated AES version a CBC key of its own, unless other software may use its material: an exported key
-    must decrypt what it encrypted here, and so must a 0.2.0 node."""
+    """Return a newly generated AES key version, marked to use a separate key for AES-CBC where that is possible.
+
+    Derived keys are not marked. Neither are exportable keys, because other software must be able to decrypt CBC
+    ciphertexts with the exported key. No key is marked while the feature level permits 0.2.0 nodes, which do not know
+    the separate key.
+    """
     if not key.type.startswith("aes") or key.derived or key.exportable:
         return version
     return msgspec.structs.replace(version, separate_cbc=await view.feature_level() >= FeatureLevel.V0_3)

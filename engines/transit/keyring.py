@@ -71,7 +71,8 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     key_size: the size in bytes, for type hmac.
     auto_rotate_s: the automatic rotation period; 0 disables automatic rotation.
     version_ttl_s: the TTL of new versions; 0 if they do not expire.
-    from_vault_api: preserves `obeys_deletion_allowed` once its versions are given attributes.
+    from_vault_api: marks a key from Vault's API, so that `obeys_deletion_allowed` stays true even after all its
+        versions have been given attributes.
     """
 
     format: int = 1
@@ -110,8 +111,8 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def obeys_deletion_allowed(self) -> bool:
         """Whether purging this soft-deleted key before its recovery window ends requires `deletion_allowed`.
 
-        It does not for a key that was created at `versions/`, where every version gets attributes: Azure's clients
-        cannot set that flag.
+        Keys that were created through the `versions/` path are exempt, because Azure's clients use that path and cannot
+        set `deletion_allowed`. Such a key is recognized by having attributes on every version and no `from_vault_api`.
         """
         return self.from_vault_api or any(version.attributes is None for version in self.versions.values())
 

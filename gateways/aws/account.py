@@ -76,10 +76,11 @@ class Account:
     async def found(
         self, secret_id: str, read: Callable[[str], Awaitable[dict[str, Any]]]
     ) -> tuple[str, dict[str, Any]]:
-        """Resolve a name or an ARN, and return the path and the result of `read`, which has the secret's `id` at the
-        top level or in `secret`.
+        """Resolve a secret's name or ARN, and return the secret's path and the result of `read`.
 
-        An ARN's suffix identifies one secret, so it does not match a later secret with the same name.
+        read: reads the secret at a path. Its result must have the secret's `id`, at the top level or under the key
+            `secret`.
+        An ARN's suffix is derived from that id, so the ARN does not match a later secret with the same name.
         """
         if not secret_id.startswith("arn:"):
             return path_of(secret_id), await read(path_of(secret_id))

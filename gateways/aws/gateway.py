@@ -45,7 +45,7 @@ from holdfast.proto.errors import (
 TARGET = b"x-amz-target"
 
 RENEWALS = 8
-"""How many times per period a node renews an access key that is in use."""
+"""How many times a node renews the periodic token of an access key in use, per period of that token."""
 
 RENEWED_MAX = 10_000
 
@@ -165,7 +165,10 @@ class AwsGateway:
         return AwsResponse(await serve(Account(self._handle, call, self._places, body, now)))
 
     async def _renew(self, key_id: str, signer: Signer, call: Call) -> None:
-        """Renew the token of an access key that is in use, several times per period: AWS clients never renew."""
+        """Renew the periodic token behind an access key that is in use, because AWS clients never renew tokens.
+
+        A node renews each token at most RENEWALS times per period of the token.
+        """
         now = self._now()
         last = self._renewed.get(key_id)
         if not signer.period_s or (last is not None and now - last < timedelta(seconds=signer.period_s / RENEWALS)):
@@ -210,7 +213,8 @@ def _signature_of(scope: Scope, body: bytes, now: datetime) -> Signature:
 def _request_id_of(scope: Scope) -> RequestId | None:
     """Return the id that AWS clients send with a request and its retries, which makes the request idempotent.
 
-    Clients send the attempt number but not the age of the first attempt, so a retry gets the maximum age.
+    A request id also states how long ago the first attempt was sent. AWS clients send only the attempt number, so every
+    retry is assumed to be as old as a retry may be (RETRY_AGE_MS_MAX).
     """
     retried = re.search(r"attempt=(\d{1,9})", _header(scope, b"amz-sdk-request"))
     age_ms = RETRY_AGE_MS_MAX if retried is not None and int(retried[1]) > 1 else 0

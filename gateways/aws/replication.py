@@ -55,8 +55,10 @@ async def remove(account: Account) -> dict[str, Any]:
 
 
 async def stop(account: Account) -> dict[str, Any]:
-    """StopReplicationToReplica, which is sent to the replica's region. A secondary cluster is promoted as a whole, and
-    only then can a secret be detached.
+    """Serve StopReplicationToReplica: remove this cluster's region from a secret's replica regions.
+
+    Clients send this request to the replica's region. It fails while this cluster is a secondary: a single secret
+    cannot be detached from the primary, so the whole cluster must be promoted first.
     """
     path, found = await account.found(account.members(ById).secret_id, account.described)
     here = account.places.region

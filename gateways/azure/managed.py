@@ -1,5 +1,7 @@
-"""The keys and secrets that back certificates. Azure lists a certificate's key among the keys, and both together among
-the secrets. There they can be read and used, but not changed.
+"""The keys and secrets that back certificates.
+
+Azure exposes each certificate's key under `/keys`, and the certificate together with its private key under `/secrets`.
+Through those paths they can be read and used, but not changed.
 """
 
 from __future__ import annotations
@@ -50,7 +52,12 @@ async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) ->
 
 
 async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, Any]], last: str) -> AzureResponse:
-    """Return a page of keys or secrets, followed by certificates after the last of them. last: as for `Vault.page`."""
+    """Return a page of a key or secret list. After the last key or secret, the list continues with certificates.
+
+    kind: whether the list is of keys or of secrets.
+    items: the keys or secrets of this page.
+    last: the cursor of the next page of keys or secrets; empty if there are no more.
+    """
     room = vault.asked.page_size() - len(items)
     if last:
         return vault.page(items, last)

@@ -66,7 +66,10 @@ class Elections:
 
 
 def _older(request: Request, seconds: float) -> Request:
-    """Return the request for a retry, `seconds` after the first attempt."""
+    """Return the request to send as a retry, `seconds` after the first attempt.
+
+    That time is subtracted from the timeout, and added to the time since the first attempt that the request id carries.
+    """
     request_id = request.request_id
     if request_id is not None:
         # An AWS retry has the maximum age from the start. The shorter timeout keeps the proposal within its limit.

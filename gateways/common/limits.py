@@ -6,8 +6,10 @@ RECEIVED_BYTES_MAX = 2 * 1024 * 1024
 """The largest incoming message: a secret of 1 MiB plus its envelope. It is received before its token is verified."""
 
 UNAUTHENTICATED_BYTES_MAX = 256 * 1024
-"""The largest body that is parsed, or forwarded to the leader, before its token is verified. The largest login, a
-Kerberos ticket, has a third of it."""
+"""The largest body that is parsed, or forwarded to the leader, before its token is verified.
+
+The largest login request, which carries a Kerberos ticket, is about a third of this size.
+"""
 
 UNAUTHENTICATED_ESCAPES_MAX = 4096
 """How many "%" escapes a request body may have before its token is verified, since it may be a form."""

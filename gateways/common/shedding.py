@@ -31,7 +31,10 @@ WAITING_BYTES_MAX = 64 * 1024 * 1024
 """How many unauthenticated requests may wait in one queue, and how much input they may hold."""
 
 WAIT_CPU_S_MAX = 2.0
-"""How long a request may wait, in CPU time of the event loop: a host that is merely busy rejects nothing."""
+"""How long an unauthenticated request may wait for admission, in seconds of the event loop's CPU time.
+
+CPU time is used so that requests are not rejected merely because other processes keep the host busy.
+"""
 
 WAIT_S_MAX = 15.0
 """The maximum wall-clock time that a request may wait, for example while the node is full of requests that wait for a
@@ -44,7 +47,10 @@ RETRY_AFTER_MS = 1000
 
 VERIFIED_S = 10.0
 VERIFIED_MAX = 65_536
-"""For how long, and for how many credentials, a successful verification is cached. It grants priority, never access."""
+"""For how long, and for how many credentials, a successful verification is cached.
+
+A cached result only gives a request priority over unauthenticated requests. It never grants access.
+"""
 
 HEALTH, UNSEAL, OTHER = "health", "unseal", "unauthenticated"
 

@@ -34,7 +34,10 @@ _KINDS = {
 
 
 def requests(message: pb.WatchRequest, call: Call) -> Sequence[Request]:
-    """Return the reads and lists that the caller must be authorized for to watch. Raises InvalidArgument."""
+    """Return the read and list requests that the caller must be allowed to make in order to start a watch.
+
+    Raises InvalidArgument if the watch has an invalid mount or path, or too few or too many paths and folders.
+    """
     count = len(message.paths) + len(message.folders)
     if not 1 <= count <= WATCHED_MAX:
         raise InvalidArgument(f"a watch must have 1 to {WATCHED_MAX} paths and folders, not {count}", field="paths")

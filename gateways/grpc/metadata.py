@@ -92,7 +92,10 @@ def _remaining(text: str | None) -> float | None:
 
 
 def _namespace(values: Mapping[str, str]) -> str:
-    """Return the namespace, and check that the two headers agree. Core validates its syntax."""
+    """Return the namespace from Holdfast's or Vault's namespace header. Core validates its syntax.
+
+    Raises InvalidArgument if both headers are present and name different namespaces.
+    """
     namespace = values.get(NAMESPACE, "")
     vaults = values.get(VAULT_NAMESPACE, namespace)
     if namespace and namespace.strip("/") != vaults.strip("/"):

@@ -26,7 +26,10 @@ async def ask(
     data: Mapping[str, Any] | None = None,
     **names: str,
 ) -> dict[str, Any]:
-    """Send a request and return the response's data. names: the message's names of parameters, for errors."""
+    """Send a request to core and return the response's data.
+
+    names: maps a core parameter to its field name in the gRPC message, so that an InvalidArgument names that field.
+    """
     request = request_of(call, operation, path, dict(data or {}))
     request = msgspec.structs.replace(request, request_id=None, consistency=Consistency.LINEARIZABLE)
     try:
@@ -37,5 +40,8 @@ async def ask(
 
 
 def to_message(kind: type[M], data: Mapping[str, Any], **names: str) -> M:
-    """Build a message from the response fields that it has. names: the message's names of response fields."""
+    """Build a gRPC message of type `kind` from a response's data, ignoring fields that the message lacks.
+
+    names: maps a response field to its name in the message, where the two differ.
+    """
     return ParseDict({names.get(name, name): value for name, value in data.items()}, kind(), ignore_unknown_fields=True)

@@ -67,7 +67,11 @@ def build_response(response: Response, operation: Operation, path: str, request_
 
 
 def sort_keys(response: Response, request: VaultRequest) -> Response:
-    """Sort a list by name, as Vault does. Pages and token accessors keep their order, for `after`."""
+    """Sort the keys of a list response by name, as Vault does.
+
+    Paged lists and lists of token accessors are not sorted, because a client passes their last key as `after` to
+    continue in the original order.
+    """
     keys = None if response.data is None else response.data.get("keys")
     if request.operation is not Operation.LIST or not isinstance(keys, list) or _is_paged(request.data):
         return response

@@ -209,7 +209,10 @@ class _Nodes:
         return Response(data={"joined_time": rfc3339(node.joined), "share_keys": node.share_keys})
 
     async def _update(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Set `share_keys`. A member may have no record, such as after a restore from another cluster."""
+        """Set `share_keys` in a node's record, which says whether members may send the root key to that node.
+
+        The record is created if a current member has none, as happens after restoring another cluster's snapshot.
+        """
         node_id = ctx.fields["node_id"]
         stored = await view.get(f"{NODES}/{node_id}")
         if stored is None and all(member.node_id != node_id for member in self._environment.members()):

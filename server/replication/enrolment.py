@@ -30,7 +30,7 @@ from holdfast.storage.keyring import KEY_BYTES, split_link
 from holdfast.storage.transaction import Transaction
 
 KEY_PATH = "cluster/replication/activation-key"
-"""The storage path of the private key that redeems a token bound to this cluster."""
+"""The storage path of this cluster's activation private key, for secondary tokens issued for its public key."""
 
 COMMIT_S = 10.0
 

@@ -127,8 +127,9 @@ def check_filterable(layout: Layout) -> None:
 def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:
     """Return the mounts and namespaces that a paths filter excludes.
 
-    A deny filter applies to its paths, and to the mounts and namespaces that were listed, even after they move. An
-    allow filter applies only to those that were listed: a different mount at the same path is not sent.
+    A filter remembers which mounts and namespaces its paths named, and follows them if they move. A deny filter
+    excludes those, and also whatever is at its paths now. An allow filter sends only the remembered ones, so a
+    different mount that later takes the same path is excluded.
     """
     named = tuple(layout.paths_of(chosen.named))
     if not chosen.allow:

@@ -1,7 +1,8 @@
 """Finds the mounts and namespaces that a cluster has no data for.
 
-A filter excludes whole mounts and namespaces, so these include everything that a filter withheld from a performance
-secondary, regardless of how the filter changed and of which version the primary ran."""
+A paths filter excludes only whole mounts and namespaces. The result therefore includes everything that a filter
+withheld from a performance secondary, however the filter changed over time and whichever release the primary ran.
+"""
 
 from __future__ import annotations
 

@@ -97,8 +97,10 @@ class NodeReplication(Replication):
         return level
 
     def own_namespaces(self, consensus: Consensus, barrier: Callable[[], Barrier], index: MountIndex) -> Step:
-        """Return the leader job that creates this cluster's token salt in each namespace. The primary creates only its
-        own when it creates a namespace. barrier: returns the barrier or raises Sealed.
+        """Return the leader job that creates this cluster's token salt in each namespace.
+
+        Each cluster has its own salt per namespace. When the primary creates a namespace, it creates only the primary's
+        salt, so a secondary must add its own. barrier: returns the barrier or raises Sealed.
         """
         complete: Tables | None = None
         salted: set[str] = set()

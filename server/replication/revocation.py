@@ -1,5 +1,9 @@
-"""Revoking a secondary. It knows the data keys, with which it could create batch tokens that the primary accepts. So
-the batch that removes it also rotates the data key and invalidates the batch tokens of all earlier keys."""
+"""Revokes a secondary cluster.
+
+A revoked secondary still knows the data keys, with which it could create batch tokens that the primary accepts. The
+write that removes the secondary therefore also rotates the data key and invalidates the batch tokens of all earlier
+keys. If the key cannot be rotated, the operator gets a warning instead.
+"""
 
 from __future__ import annotations
 

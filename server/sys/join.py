@@ -107,7 +107,11 @@ class Redemption:
         return response
 
     async def _join(self, ctx: ActionContext) -> Response:
-        """Return the certificate only after the node was added, so that two machines never get one for the same id."""
+        """Redeem a join token, add the node as a member, and return the node's certificate.
+
+        The certificate is returned only after the node was added, so that two machines never get one for the same node
+        id.
+        """
         request = msgspec.structs.replace(ctx.request, path="sys/join", namespace="", request_id=None)
         data = (await self._serve_open(request)).data or {}
         names = ("node_id", "cluster_address", "api_address")

@@ -39,7 +39,7 @@ def rekey_response(status: RekeyStatus) -> Response:
 
 
 def verification_response(status: RekeyStatus) -> Response:
-    """Return the progress of a verification, including the status of its rekey."""
+    """Return the progress of verifying a rekey's new key shares, together with the status of that rekey."""
     return Response(
         data={
             "started": bool(status.verification_nonce),

@@ -49,8 +49,9 @@ from holdfast.storage.envelope import ENCRYPTIONS_PER_TERM_MAX
 from holdfast.storage.transaction import Transaction
 
 ANSWER_SHARE = 0.6
-"""The fraction of a request's timeout spent confirming that the new shares took effect. The rest is reserved for the
-response: returning the shares with an unknown outcome is better than timing out.
+"""The fraction of a rekey request's timeout that is spent confirming that the new key shares took effect.
+
+The rest is reserved for the response: returning the shares with an unknown outcome is better than timing out.
 """
 
 Recover = Callable[[str], Awaitable[bytes]]
@@ -338,7 +339,10 @@ class KeyPaths:
 
 
 def _may_be_active(response: Response) -> bool:
-    """Return whether a response holds shares that may be active. Withholding them could lock everyone out."""
+    """Return whether a rekey response holds new key shares that may already have replaced the old ones.
+
+    Such a response must reach the caller, or nobody might be able to unseal the cluster.
+    """
     return response.data is not None and response.data.get("in_force", "pending") != "pending"
 
 

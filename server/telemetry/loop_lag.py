@@ -1,7 +1,8 @@
 """Measures how late the event loop runs its timers, and logs what it was doing during a stall.
 
-A timer on the loop measures the lag. A thread samples the loop's stack when that timer is late, so requests pay nothing
-for the attribution. On an idle node the thread sleeps and the timer shares the beat of the other periodic work.
+A timer on the loop measures the lag. A thread samples the loop's stack only when that timer is late, so finding the
+cause of a stall adds no cost to requests. On an idle node the thread sleeps, and the timer fires together with the
+node's other periodic work.
 """
 
 from __future__ import annotations
@@ -145,7 +146,8 @@ class LoopLagMonitor:
 def _current_frame(thread: int) -> FrameType | None:
     """Return the event loop thread's current stack frame.
 
-    In Python 3.11, a garbage collection inside `_current_frames` can deadlock the interpreter.
+    Garbage collection is disabled meanwhile, because in Python 3.11 a collection inside `sys._current_frames` can
+    deadlock the interpreter.
     """
     enabled = gc.isenabled()
     gc.disable()

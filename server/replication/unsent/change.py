@@ -1,4 +1,7 @@
-"""A change is the smallest group of retained records that can be re-applied without leaving the data inconsistent."""
+"""Changes that a failover left unreplicated, and the plans for re-applying them.
+
+A change is the smallest group of unreplicated records that can be re-applied without leaving the data inconsistent.
+"""
 
 from __future__ import annotations
 
@@ -65,8 +68,8 @@ class Change:
 async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:
     """Plan to re-apply unreplicated records unchanged, in the order in which they were written.
 
-    A promotion re-encrypts every record, so a later revision does not prove that the primary changed the value.
-
+    A record that the new primary wrote after the failover is reported only as a possible conflict: a promotion
+    re-encrypts every record, so a later revision does not prove that the value changed.
     prefix: omitted from the records' displayed names.
     """
     plan = Plan("write")

@@ -54,7 +54,10 @@ class Retained:
         return moment is not None and moment >= datetime.fromtimestamp(self.fork.at_ms / 1000, UTC)
 
     def never_replicated(self, created: datetime) -> bool:
-        """Whether something was created too late to reach the promoted cluster, which therefore has not removed it."""
+        """Return whether an object with this creation time was created too late to reach the promoted cluster.
+
+        If so, its absence from that cluster does not mean that it was deleted there.
+        """
         return bool(self.fork.synced_ms) and created >= datetime.fromtimestamp(self.fork.synced_ms / 1000, UTC)
 
 
