@@ -280,8 +280,12 @@ class Core:
             self._in_flight -= 1
 
     async def _authenticate(self, request: Request) -> None:
-        """Return if the request has a valid token: the request itself follows, and is limited, authorized and audited
-        then. Otherwise reject it here, on a follower too, so that the leader never sees it."""
+        """Check only the token of a request, for a gateway that is about to parse a large request body.
+
+        If the token is valid, return. The gateway then sends the complete request, which is rate-limited, authorized
+        and audited as usual. Otherwise reject the request on this node, even on a follower, so that the leader never
+        sees it.
+        """
         self._check_serving()
         call = self._accept(request)
         with contextlib.suppress(Unauthenticated):
@@ -322,7 +326,11 @@ class Core:
         return await self._audited(call, self._writes.commit(call))
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
-        """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`)."""
+        """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`).
+
+        asks: whether to enforce a policy's MFA and approval requirements here. If False, a later step must enforce
+            them.
+        """
         return self._actions.allowed(request, asks=asks)
 
     async def access(
@@ -332,12 +340,13 @@ class Core:
         before: Access | None = None,
         check: Callable[[HandlerContext, StorageView], Awaitable[None]] | None = None,
     ) -> Access:
-        """Authorize a watch on a read or list path, and return the records that it covers.
+        """Authorize a watch on a read or list path. Return what it may watch and the records that the decision read.
 
-        The check is audited like a read. If `before` is given and access is still allowed, there is no audit entry and
-        no MFA check. Raises the same errors as `handle`.
-
-        check: the engine's own check. What it reads is not part of the result, since every write would change that.
+        The check is audited like a read. Raises the same errors as `handle`.
+        before: the previous authorization, when an open watch is checked again. If access is still allowed, there is
+            then no audit entry and no MFA check.
+        check: the engine's own access check. The records that it reads are left out of the result, because every write
+            to the watched object would otherwise invalidate the authorization.
         """
         self._check_serving()
         call = self._accept(request)
@@ -572,8 +581,12 @@ class Core:
         return await self._actions.resume(call.request, response) if response.granted else response
 
     def _needs_own_id(self, request: Request) -> bool:
-        """Return whether this node retries a write under its own request id. A performance secondary may commit a
-        login or a wrapped response in two parts, and a leader that runs 0.2.0 would replay it without the second."""
+        """Return whether this node generates a request id for a write that has none, so that it can retry the write.
+
+        It does not for a login or a wrapped response on a performance secondary that may contain 0.2.0 nodes. Such a
+        write may be committed in two parts, and a leader that runs 0.2.0 would answer the retry without committing the
+        second part.
+        """
         if not request.node_retries or request.request_id is not None or request.leave:
             return False
         if self.secondary.primary is None or self.secondary.primary.resumes_writes:

@@ -41,8 +41,9 @@ class ReadLines:
     ) -> Sequence[bytes]:
         """Return the audit lines of one read without parameters.
 
-        context: may belong to a sibling of the request's path.
-        response: None if the read was cancelled. decided: the time of the decision.
+        context: the cached audit state. It may have been built for another path in the same folder, so the last path
+            segment is taken from the request.
+        response: None if the read was cancelled. decided: the time of the authorization decision.
         """
         hasher, namespace_path = context.hasher, context.namespace_path
         if hasher is None or context.broker is None or not context.broker.active:
@@ -83,8 +84,10 @@ class ReadLines:
         return request_line, entry.encode()
 
     def _begin(self, context: AuditContext, request: Request, like: tuple[Any, ...]) -> None:
-        """Encode the parts that similar reads share. All but the last two items of `like` are also the same across
-        batches.
+        """Encode the text before and after the path, which the audit lines of consecutive similar reads share.
+
+        like: the values that this text depends on. The last two are the request ID and the client address. If only
+            those have changed, they are inserted into the existing template.
         """
         if like[:-2] != self._like[:-2]:
             self._around = self._entry(context, request).about_others()

@@ -87,7 +87,7 @@ class AuditTrail:
         self.network_rule = ""
         """The network rule whose staged (report-only) address list would have denied the request."""
         self.effects: tuple[tuple[str, str], ...] = ()
-        """The name and main API path of each operation that the request performs besides that of its own path."""
+        """The name and canonical path of each effect: an operation that the request performs besides its own."""
         self.approved: AuditTrail | None = None
         """If this request executes an approved request, the audit trail of that request, which gets the same outcome.
         """

@@ -184,8 +184,8 @@ class GarbageCollector:
     async def _has_leases(self, txn: Transaction, uuids: Sequence[str]) -> bool:
         """Return whether removed mounts still have leases, whose revocation needs the mounts' data.
 
-        Starts the revocation once per mount. It also covers leases held by an auth method's tokens, but those do not
-        delay the deletion.
+        Also starts one revocation job per mount. For an auth method, the job revokes the leases that its tokens own.
+        Those leases do not count in the result, so they do not delay the deletion of the auth method's data.
         """
         left = False
         for uuid in uuids:

@@ -84,8 +84,9 @@ class MountIndex:
     async def _current_epoch(self) -> object:
         """Return a value that changes when storage may have been replaced wholesale, by a Raft snapshot or a restore.
 
-        Neither reports the changed keys. Only a follower installs a snapshot, and a restore raises the revision of
-        every record, including the two that are checked here.
+        Neither reports the changed keys. Only a follower installs a snapshot, so the value includes the term in which
+        this node leads. A restore raises the revision of every record, so the value also includes the revisions of the
+        seal record and of the root namespace's token salt.
         """
         barrier = self._barrier()
         keys = SEAL_KEY, barrier.physical(f"{tokens_prefix(ROOT)}/salt")

@@ -1,6 +1,7 @@
 """Detects that the process was stopped or its machine suspended.
 
-Requests in its socket buffers may have waited for the whole time, so they are older than they claim.
+Requests may have waited in its socket buffers for the whole time. The time since the first attempt that a client
+reports with a request (`RequestId.age_ms`) does not include that wait, so the node must add it.
 """
 
 from __future__ import annotations

@@ -35,7 +35,10 @@ from holdfast.proto.errors import AlreadyExists, Corruption
 N = TypeVar("N", Entity, Group)
 
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
-"""Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K."""
+"""A translation table that lowercases only ASCII letters.
+
+Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K.
+"""
 
 
 class Directory:

@@ -22,7 +22,7 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 
 CHILDREN, RECORDS, TOKENS = 40, 100, 20
-"""Per-step limits: child tokens, cubbyhole records, and revoked tokens that have neither."""
+"""The limits of one cleanup step: child tokens, cubbyhole records, and revoked tokens taken from the queue."""
 
 ROOM_BYTES = MAX_BATCH_BYTES // 4
 """The bytes after which a cleanup transaction takes on no further revoked token.

@@ -19,8 +19,10 @@ from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.transaction import Transaction
 
 PAGE = 50
-"""The number of leases that one transaction checks or marks. This many fit in a batch at the maximum private data size.
-A smaller page would not help, because reads wait for a write whatever its size.
+"""The number of leases that one transaction checks or marks.
+
+This many fit in one write batch even if each has the maximum amount of private data. A smaller page would not reduce
+the delay for concurrent reads, because they wait for a write whatever its size.
 """
 
 _ROOM_BYTES = MAX_BATCH_BYTES // 2

@@ -60,8 +60,11 @@ RATE_PER_S = 250
 """The default limit on revocations started per second."""
 
 _WRITE_WEIGHT = 0.4
-"""The weight of write latency relative to event loop lag in the rate control. Reads wait until the leader's disk has
-the committed entries. With this weight, writes of 25 leases are in progress a tenth of the time.
+"""The factor by which the duration of a lease write is multiplied to compare it with event loop lag.
+
+The larger of the two values lowers the revocation rate (`RevocationQueue.adapt`). Slow writes count because reads wait
+until the leader's disk has the committed entries. With this factor, writes of 25 leases each are in progress a tenth of
+the time.
 """
 
 _MOUNTS = 100
@@ -168,7 +171,10 @@ class ExpirationManager:
         return more
 
     def _work_marker(self) -> tuple[int, int | None, int]:
-        """Return a value that changes only when lease work can appear: on a write, a new Raft term or expiry slot."""
+        """Return a value that changes on a write, in a new Raft term, and in each five-second lease expiry slot.
+
+        While the value is unchanged, there can be no new lease to expire or revoke.
+        """
         return self._term, self._consensus.settled(()), int(self._runtime.now().timestamp()) // SLOT_S
 
     async def settle(self) -> None:

@@ -45,7 +45,10 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def generation(view: StorageView) -> int:
-    """Return the counter that is stored in new leases, so that earlier bulk revocation jobs leave them alone."""
+    """Return the generation counter, which each bulk revocation increments.
+
+    A new lease stores the current value, so that revocation jobs that were created before the lease skip it.
+    """
     return int(await view.get("generation") or b"0")
 
 

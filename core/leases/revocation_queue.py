@@ -20,8 +20,10 @@ a user for a waiting client.
 """
 
 RUNNING_MAX, CALLS_MAX_MOUNT, PAGES_MAX_MOUNT = 256, 32, 2
-"""Concurrency limits: revocations in total, single revocations per mount, and batches per mount. A mount starts one
-only while it has fewer running than there are free slots, so hanging engines leave capacity for others.
+"""Concurrency limits: revocations in total, single revocations per mount, and batches per mount.
+
+A mount may start another revocation only while its number of running revocations is below the number of slots that are
+still free in total. Mounts whose engines hang therefore leave capacity for other mounts.
 """
 
 BURST_MAX, BURST_S = 25, 0.1

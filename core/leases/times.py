@@ -48,7 +48,11 @@ def longest_s(own_s: int, mount_s: int, system_s: int) -> int:
 
 
 def overdue(due: datetime, now: datetime) -> bool:
-    """Return whether a revocation is due. A time beyond the longest backoff came from a fast clock and is also due."""
+    """Return whether the time of a revocation attempt has come.
+
+    A time that is further ahead than the longest retry backoff was set by a clock that ran fast, and also counts as
+    due.
+    """
     return due <= now or due > now + timedelta(seconds=_BACK_OFF_S_MAX * 1.25 + SLOT_S)
 
 

@@ -195,7 +195,10 @@ class Router:
         )
 
     def may_read(self, request: Request) -> bool:
-        """Return whether a request might be served as a read. False is certain, whatever is mounted."""
+        """Return whether a request might be served as a read, without consulting the mount table.
+
+        False means that the request is a write whichever engine serves its path. True must be confirmed by routing it.
+        """
         return not request.operation.writes or not self._read_only_segments.isdisjoint(request.path.split("/"))
 
     def action(self, request: Request) -> DeclaredAction | None:
@@ -246,7 +249,7 @@ class Router:
     def same_for_siblings(self, route: Route) -> bool:
         """Return whether all paths that differ from this one only in the last segment route to the same handler.
 
-        The last segment must also end the pattern's last path parameter. Not valid for lists.
+        The result is True only for a pattern that ends in a `{name...}` capture. Do not call this for a list request.
         """
         if route.mount is None:
             return False

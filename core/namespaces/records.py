@@ -1,6 +1,7 @@
 """A namespace's metadata record, `namespace/<name>` in its parent's replicated data.
 
-The record exists as long as the namespace does, so the parent's mounts can check that a name is taken.
+The record exists as long as the namespace does. A request that enables a mount in the parent can therefore read it to
+check whether a child namespace already has the mount's name.
 """
 
 from __future__ import annotations

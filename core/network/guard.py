@@ -98,9 +98,10 @@ class NetworkGuard:
     ) -> bool:
         """Return whether the request's address may use a path in the request's namespace.
 
-        aliases: further paths. A rule that also matches the request's own path is ignored for them, because the rule
-            that decided the request overrides it.
-        report: count a denial, also by a staged rule, in the report, the metrics and the audit entry.
+        path: None to check only `aliases`.
+        aliases: other paths by which a rule can name the request's objects. For these, a rule that also matches the
+            request's own path is ignored, because the most specific rule for that path takes precedence over it.
+        report: count a denial, also by a staged (report-only) rule, in the report, the metrics and the audit entry.
         """
         target, now = call.namespace_path, self._runtime.now()
         address = address_of(call.request.remote_address)

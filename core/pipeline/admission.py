@@ -146,7 +146,11 @@ class Admission:
         return namespaces
 
     async def _check_network(self, call: Call, txn: Transaction, path: str | None, found: MatchedPath) -> None:
-        """Raise PermissionDenied if a network rule denies a path, or one of the objects that `found` names."""
+        """Raise PermissionDenied if a network rule denies the client's address access to `path` or to its objects.
+
+        path: None to check only the objects.
+        found: the request's matched route. Its captures name the objects, such as `secret/app` for `secret/data/app`.
+        """
         objects = self.contexts.effects.object_paths(found, found.fields.values())
         if not await self._network.allows(call, txn, path, objects, report=True):
             raise PermissionDenied(f"permission denied: {NETWORK_DENIAL}")
@@ -251,7 +255,8 @@ class Admission:
     async def route(self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts.
 
-        stream: the request cannot become a write. Raises NeedsAuthorization if it requires MFA or approval.
+        stream: the request opens a stream, so it cannot run the write that verifies MFA codes or starts an approval. If
+            a policy requires either and the request has not obtained it, NeedsAuthorization is raised.
         """
         request, namespace_path = call.request, call.namespace_path
         try:

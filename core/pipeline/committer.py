@@ -129,7 +129,8 @@ class Committer:
         """Evaluate and propose until a proposal does not conflict. Raises Conflict after `attempts_max` attempts.
 
         begun: a transaction to continue, if its reads are still valid.
-        admit: re-authorizes a retry before its recorded response is returned, since no proposal validates that case.
+        admit: authorizes the request again if an earlier attempt with the same request id has already committed. The
+            recorded response is then returned without a proposal, so nothing else would notice that access was revoked.
         """
         try:
             for attempt in range(self._limits.attempts_max):
@@ -154,9 +155,11 @@ class Committer:
     async def _attempt(
         self, call: Call, evaluate: Step[Response], begun: Transaction | None, admit: Step[object] | None
     ) -> Response | _Contended | None:
-        """Evaluate and propose once. Return None on a conflict over a record that the step does not write.
+        """Evaluate and propose a write once, and return its response if it committed.
 
-        A write that changes nothing is proposed too, because only that proves that its reads were current.
+        Return `_Contended` if the request must queue for a record that it writes, and None if it must be evaluated
+        again for another reason, such as a conflict over a record that it only reads.
+        A write that changes nothing is proposed too, because only a proposal proves that its reads were current.
         """
         recorder = None if call.request.request_id is None else call.recorder(self._gate())
         if recorder is not None and (known := await self._consensus.duplicate_of(recorder.key)) is not None:

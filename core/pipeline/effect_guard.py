@@ -51,7 +51,7 @@ class RoutedRequest(NamedTuple):
 
 
 class EffectGuard:
-    """Applies the restrictions on an operation's main API path to requests that do the same thing by another path."""
+    """Applies the restrictions on an operation's canonical route to requests that do the same by another route."""
 
     def __init__(self, router: Router, policy: Policy, network: NetworkGuard, runtime: Runtime) -> None:
         self._router = router
@@ -125,9 +125,9 @@ class EffectGuard:
     async def _decide(
         self, routed: RoutedRequest, effect: EffectRequest, own: Decision, *, settled: bool
     ) -> Decision | None:
-        """Return the policy decision for the main API path of an operation that was requested by another path.
+        """Return the policy decision for the canonical route of an operation that was requested by another route.
 
-        Return None if the rule for the main path does not apply.
+        Return None if the policy rule on the canonical route does not apply to this request.
         """
         in_namespace = _in_namespace(routed)
         path = effect.full_path(routed.route.mount_path)

@@ -66,9 +66,11 @@ def check(request_id: RequestId) -> None:
 
 
 def start_deadline(request_id: RequestId | None, timeout_s: float) -> Deadline:
-    """Return the deadline of a request that is about to be queued. Raises the same errors as `check`.
+    """Return the deadline of a request that is about to wait for a worker thread, for example to parse its body.
 
-    The id's age does not advance in the queue, so the caller must use the remaining time as the new timeout.
+    The deadline is no later than PROPOSE_AGE_MS_MAX after the client's first attempt. `RequestId.age_ms`, the time
+    since that attempt, is not updated during the wait. Afterwards the caller must therefore replace the request's
+    timeout with the time that remains until this deadline. Raises the same errors as `check`.
     """
     if request_id is None:
         return Deadline(timeout_s)
@@ -77,7 +79,11 @@ def start_deadline(request_id: RequestId | None, timeout_s: float) -> Deadline:
 
 
 def aged(request_id: RequestId, waited_s: float) -> RequestId:
-    """Add the time that a request may have waited unread to its age. Raises Unavailable if it is then too old."""
+    """Return the request id with `waited_s` added to `age_ms`, the time since the client's first attempt.
+
+    waited_s: how long the request may have waited in a socket buffer while this node was suspended.
+    Raises Unavailable if the sum exceeds RETRY_AGE_MS_MAX.
+    """
     if not waited_s:
         return request_id
     age_ms = request_id.age_ms + round(waited_s * 1000)

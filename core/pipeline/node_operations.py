@@ -250,8 +250,9 @@ class ActionRunner:
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
         """Return a context manager that requires `sudo` for the request and audits the outcome of its body.
 
-        Used for streaming operations on this node. asks: whether to enforce MFA here; otherwise a later step must.
-
+        Used for streaming operations on this node.
+        asks: whether to enforce a policy's MFA and approval requirements here. If False, a later step must enforce
+            them.
         Raises Unauthenticated, PermissionDenied and other admission errors. AuditFailed means that nothing was done.
         OutcomeUnknown means that the body ran but could not be audited.
         """

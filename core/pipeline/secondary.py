@@ -46,7 +46,11 @@ class Primary(Protocol):
 
     @property
     def resumes_writes(self) -> bool:
-        """Whether every node of this cluster completes a half-committed write when it is retried."""
+        """Whether every node of this cluster can finish, on a retry, a write that was only partly committed.
+
+        A performance secondary may commit a write in two parts: the replicated records on the primary, and its own
+        local records. Finishing such a write requires feature level 0.3.
+        """
         ...
 
     async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
@@ -73,8 +77,11 @@ class SecondaryWrites:
             await self._catch_up(call, b"" if route.mount is None else txn.physical(route.view_prefix))
 
     async def confirm_rejection(self, call: Call, admitted: Admitted, error: HoldfastError) -> None:
-        """Catch up with the primary before rejecting a write. Without the primary the rejection is returned as it is,
-        except for NotFound, which clients take as proof that there is nothing left to delete."""
+        """Catch up with the primary before rejecting a write, since the rejection may be caused by stale data.
+
+        If the primary is unreachable, the rejection is returned unconfirmed. NotFound is the exception and always
+        requires catching up, because clients take it as proof that there is nothing left to delete.
+        """
         if self.primary is None or call.open or not _needs_confirmation(call, admitted):
             return
         if isinstance(error, Unauthenticated | PermissionDenied | Unavailable | OutcomeUnknown | Fatal):
@@ -96,9 +103,11 @@ class SecondaryWrites:
 
     @contextlib.asynccontextmanager
     async def token_turn(self, call: Call, accessor: str) -> AsyncIterator[None]:
-        """Serialize the requests of one limited-use token, so that no other request's reserved use is still in flight.
+        """Run the requests of one limited-use token one at a time.
 
-        Release this request's reserved use if the primary certainly did not commit its write.
+        A write reserves a use of the token before it is sent to the primary (`claim_use`). With this lock, a request
+        never sees the reservation of another request that is still running. This request's reservation is released if
+        the primary certainly did not commit its write.
         """
         async with self._token_locks.hold(accessor):
             try:

@@ -204,8 +204,10 @@ class WritePath:
             self._failed_logins.clear(*call.alias)
 
     async def _canonical_alias(self, txn: Transaction, admitted: Admitted) -> str:
-        """Resolve the name that a login tries, so that all names of an account share one count of failures. Returns ""
-        if the tried name counts."""
+        """Return the canonical name of the account that a login tries, so that all its names share one failure count.
+
+        Return "" if failures are to be counted under the name that the client sent.
+        """
         route = admitted.route
         if route.spec.canonical_alias is None or route.mount is None:
             return ""

@@ -16,7 +16,10 @@ from holdfast.core.request import RequestId, Response
 from holdfast.proto.errors import SETTLING, Fatal, HoldfastError, NoLeader, OutcomeUnknown
 
 UNKNOWN_OUTCOMES_MAX = 3
-"""How many attempts may end with an unknown outcome. More point to a fault that a new leader does not cure."""
+"""The maximum number of attempts of one write that may end with an unknown outcome.
+
+More of them indicate a fault that a leader change does not resolve.
+"""
 
 Attempt = Callable[[Call], Awaitable[Response]]
 

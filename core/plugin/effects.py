@@ -22,24 +22,24 @@ if TYPE_CHECKING:
 
 
 class Check(enum.Enum):
-    """How a request by an alternative API path is checked against the policies for the operation's main path."""
+    """How a request by an alternative route is checked against the policies on its effect's canonical route."""
 
     UNRESTRICTED = enum.auto()
-    """The request is allowed unless a policy rule restricts the operation's main API path. No grant there is needed."""
+    """The request is allowed unless a policy rule restricts the canonical route. No grant there is needed."""
     GRANTED = enum.auto()
-    """The request is allowed only if a policy rule also grants the operation's main API path."""
+    """The request is allowed only if a policy rule also grants the canonical route."""
     NOT_EXCLUDED = enum.auto()
-    """The request is allowed unless the policy makes an exception for the operation's main API path.
+    """The request is allowed unless the policy makes an exception for the canonical route.
 
-    An exception exists if the rule that grants the request also matches the main path, and a more specific rule
-    restricts that path. This is for paths that Vault has too, where policies that name each path separately must keep
+    An exception exists if the rule that grants the request also matches the canonical route, and a more specific rule
+    restricts that route. This is for paths that Vault has too, where policies that name each path separately must keep
     working.
     """
 
 
 @dataclass(frozen=True)
 class Via:
-    """An API route that performs an operation (an effect) whose policy rules are on a main, canonical route.
+    """An API route that performs an operation (an effect) whose policy rules are on its canonical route.
 
     route: the operation and the path pattern, such as "update jose/{operation}/{name}". "update" includes create.
     check: what the policies must say about the canonical route.
@@ -65,7 +65,7 @@ class Via:
 
 
 def vault_routes(*routes: str) -> tuple[Via, ...]:
-    """Describe Vault's alternative API paths for an operation, which policies may grant apart from its main path."""
+    """Declare alternative routes that Vault has too, which policies may grant without the canonical route."""
     return tuple(Via(route, Check.NOT_EXCLUDED) for route in routes)
 
 
@@ -84,7 +84,7 @@ class Effect:
 
     @property
     def operation(self) -> Operation:
-        """The request operation (such as read or update) of the effect's main API path, the one that policies name."""
+        """The request operation (such as read or update) of the effect's canonical route."""
         return Operation(self.route.partition(" ")[0])
 
     def path(self, captures: Mapping[str, str]) -> str:
@@ -92,7 +92,7 @@ class Effect:
         return self.route.partition(" ")[2].replace("...}", "}").format_map(captures)
 
     def routes(self) -> Sequence[Via]:
-        """Return every API route of the mount that performs this operation, the main route and its alternatives."""
+        """Return every route of the mount that has this effect: the canonical route and its alternatives."""
         if " /" in self.route or any(via.route == self.route for via in self.also):
             return self.also
         return (Via(self.route), *self.also)
@@ -100,7 +100,7 @@ class Effect:
 
 @dataclass(frozen=True)
 class EffectRequest:
-    """An operation on one object, restated as a request to its main (canonical) API path for policy checks.
+    """An operation on one object, restated as a request to its canonical route for policy checks.
 
     captures: the captures of the canonical path, which name the object.
     parameters: the parameters that the canonical route would receive.
@@ -117,18 +117,18 @@ class EffectRequest:
 
     @property
     def path(self) -> str:
-        """The main API path of the operation on this object, which policies name. It is relative to the mount."""
+        """The path of the effect's canonical route for this object, relative to the mount."""
         return self.effect.path(self.captures)
 
     def full_path(self, mount_path: str) -> str:
-        """Return the main API path of the operation on this object, which policies name, relative to the namespace."""
+        """Return the path of the effect's canonical route for this object, relative to the namespace."""
         path = self.path
         return path[1:] if " /" in self.effect.route else mount_path + path
 
 
 @dataclass(frozen=True)
 class RouteEffect:
-    """Links a route to something that it does to an object, so that the rules on that effect's main path apply."""
+    """Links a route to an effect that it has, so that the rules on the effect's canonical route apply to it too."""
 
     effect: Effect
     via: Via
@@ -156,7 +156,7 @@ class RouteEffect:
 
 
 class CheckEffect(Protocol):
-    """Checks something that a request does to an object against the policies and network rules of its main API path."""
+    """Checks an effect of a request against the policies and network rules on the effect's canonical route."""
 
     async def __call__(self, request: EffectRequest, /, *, audit: bool) -> str:
         """Return why the effect is denied, or "" if it is allowed. audit: record it in the request's audit entry."""

@@ -121,7 +121,11 @@ async def paced(items: Iterable[T]) -> AsyncGenerator[T, None]:
 
 
 async def select_names(ctx: HandlerContext, view: StorageView, folder: str) -> Page:
-    """Select a page of the names in one folder, like `select_page`. The page costs only what it returns."""
+    """Select a page of the names in one folder, like `select_page`.
+
+    For a large folder, an alphabetical page is cut from the cached result of `sorted_names`, which avoids a scan of the
+    folder for every page.
+    """
     after, limit = ctx.data["after"] or "", ctx.data["limit"]
     if not ctx.sorted_lists:
         return await read_page(scan(view, folder, after), limit)
@@ -134,8 +138,9 @@ async def select_names(ctx: HandlerContext, view: StorageView, folder: str) -> P
 async def select_page(ctx: HandlerContext, source: Source, *, presorted: bool = False) -> Page:
     """Apply the request's `after` and `limit`: in alphabetical order if `ctx.sorted_lists`, otherwise in storage order.
 
-    presorted: the source is in alphabetical order if `ctx.sorted_lists`. Otherwise an alphabetical page costs a scan of
-    the whole source."""
+    presorted: the source itself yields its keys in alphabetical order whenever `ctx.sorted_lists` is set. Without this
+        guarantee, each alphabetical page requires reading and sorting the whole source.
+    """
     after, limit = ctx.data["after"] or "", ctx.data["limit"]
     if not ctx.sorted_lists:
         return await read_page(source(after), limit)
@@ -148,7 +153,11 @@ async def select_page(ctx: HandlerContext, source: Source, *, presorted: bool = 
 
 
 async def read_page(keys: AsyncGenerator[str, None], limit: int | None) -> Page:
-    """Read up to `limit` keys, or all of them. "a" and "a/" share a position in storage, so they share a page."""
+    """Read up to `limit` keys, or all of them if it is None.
+
+    A record "a" and a folder "a/" have the same position in storage order, so a page never ends between them and may
+    hold one key more than `limit`.
+    """
     page: list[str] = []
     async with aclosing(keys):
         async for key in keys:

@@ -1,4 +1,4 @@
-"""Applies the policy rule on an operation's main API path to a request that does the same thing by another path.
+"""Applies the policy rule on an operation's canonical route to a request that does the same by another route.
 
 See `plugin/effects.py`.
 """
@@ -26,7 +26,7 @@ def declared_effects(
     captures: Mapping[str, str],
     data: Mapping[str, Any],
 ) -> list[EffectRequest]:
-    """Return the operations on objects that a request's path implies, each to be checked under its main API path.
+    """Return the operations on objects that a request's path implies, each to be checked on its canonical route.
 
     A case-insensitive name is checked in lower case too.
     """
@@ -47,10 +47,10 @@ async def decide_effect(
     own: Decision,
     operation: Operation,
 ) -> Decision | None:
-    """Return the policy decision for the main API path of an operation that was requested by another path.
+    """Return the policy decision for the canonical route of an operation that was requested by another route.
 
-    Return None if the rule for the main path does not apply.
-    access: the query for the main path.
+    Return None if the policy rule on the canonical route does not apply to this request.
+    access: the policy query for the canonical route.
     own, operation: the decision and the operation of the request itself.
     """
     access = msgspec.structs.replace(access, data=effect.parameters, indirect=True)
@@ -82,7 +82,7 @@ def describe_denial(effect: EffectRequest, detail: str) -> str:
 
 
 def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
-    """Return whether the rule on an operation's main API path restricts a request granted on an alternative path."""
+    """Return whether the rule on an effect's canonical route restricts a request granted on another route."""
     if decision.deciding is None or _is_among(decision.deciding, own):
         return False  # the rule also matches the request's path, where the granting rule overrides it
     is_exception = own.deciding is not None and _is_among(own.deciding, decision)

@@ -37,7 +37,10 @@ class MfaProof(msgspec.Struct, frozen=True):
 
 
 class NeedsAuthorization(Exception):
-    """The policies allow the request once it passes MFA or approval. proven: the proof that it will then have."""
+    """The policies allow the request only after it passes MFA or is approved.
+
+    proven: the MFA proof to attach to the request once its codes for the required methods have been verified.
+    """
 
     def __init__(self, proven: MfaProof) -> None:
         super().__init__()

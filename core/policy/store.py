@@ -234,7 +234,11 @@ class StoredPolicies:
                 yield asyncio.to_thread
 
     def forget(self) -> None:
-        """Drop the compiled policies. A running thread's result goes into the old table and is dropped with it."""
+        """Drop the compiled policies.
+
+        The cache is replaced instead of cleared, so a compilation that is still running in a thread stores its result
+        in the discarded cache.
+        """
         self._compiled = WeakValueDictionary()
 
 

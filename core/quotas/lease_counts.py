@@ -37,10 +37,11 @@ class QuotaTarget(NamedTuple):
 
 
 class _Tally:
-    """An upper bound of `given + counted` leases.
+    """An upper bound on the number of leases under one quota. The bound is `given + counted`.
 
-    given: the leases admitted and not known to have failed.
-    counted: the last count's result, minus `given` at its start; None before the first count.
+    given: the running total of leases that were admitted and are not known to have failed.
+    counted: the result of the last count of stored leases, minus the leases in `given` that were already issued when
+        that count began; None before the first count.
     again_at_s: the earliest time for the next count.
     """
 

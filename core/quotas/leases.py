@@ -149,7 +149,10 @@ class LeaseQuotas:
             self._tallies.finish(count, result, again_at_s=now + max(PAUSE_S, REST * (now - began)))
 
     async def _settle(self) -> None:
-        """Resolve all leases with an unknown outcome by committing an empty write, which follows them in the log."""
+        """Commit an empty write, so that earlier lease writes with an unknown outcome cannot commit after a count.
+
+        The empty write follows them in the Raft log. Once it has committed, each of them is either stored or lost.
+        """
         unknown = self._unknown
         if unknown == self._settled:
             return

@@ -64,7 +64,10 @@ class ReadBatch:
         self._begun: list[tuple[AuditBroker, Awaitable[bool]]] = []
 
     async def begin_iteration(self, limiter: RateLimiter | None) -> bool:
-        """Begin the work of one event loop iteration. Return True if no rate limit can apply to the reads."""
+        """Begin the transaction and take the timestamp that the reads served in this event loop iteration share.
+
+        Return True if no rate limit can apply to the reads.
+        """
         self._txn, self._decided_at = self._begin(), self._now()
         self._time = rfc3339(self._decided_at)
         return limiter is None or await limiter.idle(self._txn)

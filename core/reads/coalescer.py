@@ -1,7 +1,7 @@
 """Coalesces single reads that arrive in the same event loop iteration.
 
-A busy node always has several, from different clients. Those with cached responses are served as one batch (`batch.py`)
-in the next iteration.
+On a busy node, several reads from different clients arrive in every iteration. The reads whose responses are cached are
+served as one batch (`batch.py`) in the next iteration.
 """
 
 from __future__ import annotations

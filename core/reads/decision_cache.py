@@ -281,7 +281,8 @@ def find_decision(
 def put_response(request: Request, txn: Transaction, cached: CachedDecision, response: Response, since: int) -> None:
     """Cache the response to a read without parameters, if the engine marked it as cacheable.
 
-    since: the number of cached values that the transaction had used before the handler ran.
+    since: the number of cached values that the transaction had used before the handler ran. The cached response depends
+        only on the values used after that, not on those that authorized the request.
     """
     stored, route = response.stored, cached.admitted.route
     if stored is None or response.data is None:
@@ -327,9 +328,9 @@ def _decision_key(session: Session, request: Request, operation: Operation, path
 
 
 def _folder(path: str) -> str:
-    """Return the path up to its last slash.
+    """Return the path up to and including its last slash, as the cache key of a decision that covers a folder.
 
-    Only list paths end in a slash, so the result cannot collide with a path.
+    Only list requests have paths that end in a slash, so this key cannot equal the path of a read or a write.
     """
     return path[: path.rfind("/") + 1]
 

@@ -337,7 +337,11 @@ async def _revoke_orphan(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _accessors(ctx: HandlerContext, view: StorageView) -> Response:
-    """List in storage order on every protocol, as Vault does: sorting would read every token for each page."""
+    """List the token accessors.
+
+    They are in storage order on every protocol, and Vault does not sort them either. Sorting would require reading
+    every token for each page.
+    """
     page = await read_page(store.accessors(view, ctx.data["after"]), ctx.data["limit"])
     if not page.keys and not ctx.data["after"]:
         raise NotFound("there are no tokens")

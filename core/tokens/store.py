@@ -51,7 +51,7 @@ ACCESSOR_BYTES = 18
 SALT_BYTES = 32
 
 TOKEN_CHARS_MAX = 512
-"""The maximum token length. A longer token is treated as empty, so that no caller decides how much is hashed."""
+"""The maximum token length. A longer token is treated as empty, so that a client cannot make a node hash a huge one."""
 
 DEPTH_MAX = 32
 """The maximum number of ancestors of a token."""

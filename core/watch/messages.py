@@ -1,7 +1,8 @@
 """The messages of a watch.
 
-`revision` is the position up to which the watch has received every change, and is the same on all nodes. For a change
-it is the preceding position, because other changes may have been applied in the same batch.
+`revision` is the position up to which the watch has received every change, and is the same on all nodes. A `Changed`
+message carries the position just before its change, because other changes that were applied in the same batch may not
+have been delivered yet.
 """
 
 from __future__ import annotations

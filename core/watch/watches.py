@@ -41,7 +41,10 @@ PULSE_S = 0.5
 """The interval between checks for due heartbeats and expired tokens, in seconds."""
 
 REVIEW_S = 60.0
-"""The interval of re-authorization without any change, in seconds. It is needed because break-glass access expires."""
+"""The interval at which a watch is authorized again even if no record has changed, in seconds.
+
+This is needed because break-glass access, which suspends the network rules, expires without a write.
+"""
 
 _BARRIER_S = 5.0
 _PENDING_MAX = 10_000

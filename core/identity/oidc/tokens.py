@@ -67,9 +67,10 @@ def as_json(body: Mapping[str, Any], status: int = 200) -> Response:
 
 
 async def issuer_of(store: Store, scope: Scope, own: str = "", below: str = "") -> str:
-    """Return the issuer URL, based on `own` or else on the configuration.
+    """Return the issuer URL. Raises FailedPrecondition if no base URL is set.
 
-    Raises FailedPrecondition if neither is set.
+    own: an OIDC provider's own base URL, which overrides the issuer in the namespace's configuration.
+    below: the path to append after `identity/oidc`, such as "/provider/<name>".
     """
     base = own or (await store.config()).issuer
     if not base:

@@ -45,8 +45,8 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
     url: one URL, or several separated by commas and tried in order.
     certificate: the trusted CA certificates in PEM; empty for the system's.
     request_timeout: in seconds.
-
-    `CONNECTION_FIELDS` describes the other fields. Their defaults here are what records without them mean.
+    `CONNECTION_FIELDS` describes the other fields. The defaults in this class apply to stored records that lack those
+    fields, and may differ from the defaults for a new configuration.
     """
 
     url: str
@@ -105,7 +105,11 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
 async def connection_settings(
     view: StorageView, data: Mapping[str, Any], before: LdapEndpoint | None
 ) -> dict[str, Any]:
-    """Return the values of `CONNECTION_FIELDS` for a write. The stored client key is retained with its certificate."""
+    """Return the values of `CONNECTION_FIELDS` to store for a configuration write.
+
+    before: the stored configuration, if any. If the request sends a client certificate but no key, the stored key is
+        retained. If it sends neither, the stored key is removed.
+    """
     settings = {name: data[name] or field.default for name, field in CONNECTION_FIELDS.items()}
     if before is not None and settings["client_tls_key"] in ("", before.client_tls_key):
         settings["client_tls_key"] = before.client_tls_key if settings["client_tls_cert"] else ""

@@ -42,7 +42,10 @@ TOKEN_FIELDS: Mapping[str, Field] = {
 
 
 def type_of(value: str) -> tuple[bool, TokenType]:
-    """Return whether a valid token_type is forced, and the type."""
+    """Parse a valid `token_type` value into whether it forces the token type, and that type.
+
+    "service" and "batch" force the type. Values such as "default-batch" only set a default.
+    """
     return _TYPES[value]
 
 
