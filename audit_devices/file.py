@@ -35,8 +35,10 @@ _STDOUT = "stdout"
 _BATCH_MAX = 256
 
 WRITE_BACK_BYTES = 1024 * 1024
-"""How much is written before writeback is started. Otherwise hundreds of megabytes accumulate, and each sync of the
-Raft log waits behind them for up to half a second.
+"""How many bytes are written before the kernel is asked to start flushing them to disk (writeback).
+
+Otherwise hundreds of megabytes accumulate in the page cache, and each sync of the Raft log waits behind them for up to
+half a second.
 """
 
 _WAITING_MAX = 2048

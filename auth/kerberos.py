@@ -94,7 +94,10 @@ class Config(Redacted, frozen=True, kw_only=True):
 
 
 class Groups(msgspec.Struct, frozen=True, kw_only=True):
-    """The LDAP server for group lookups. params: the token parameters, used only until there is a Config."""
+    """The record at `config/ldap`: the LDAP server for group lookups.
+
+    params: the token parameters. They apply only until `config` has been written, which then holds them.
+    """
 
     format: int = 1
     directory: Directory

@@ -55,7 +55,10 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 _REFUSED = "invalid username or password, or login is not allowed from this address"
 
 _USER_ENTRY = "ldap_user_entry"
-"""The key under which a login stores the name of a `users/` policy mapping that applies under another user name."""
+"""The key under which a login stores the user's canonical name (in `Login.known`).
+
+The `users/` policy mapping of that name then applies too, even if the user logged in under another name.
+"""
 
 _CONFIG: Mapping[str, Field] = {**DIRECTORY, **TOKEN_FIELDS}
 _LOGIN = {"password": Text("The user's password.", bytes_max=1024, required=True, secret=True)}
@@ -120,7 +123,10 @@ class LdapMethod:
 
 
 async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
-    """Resolve the canonical name for the lockout. A login that is rejected anyway does not reach the LDAP server."""
+    """Return the user's canonical name, under which failed logins are counted for the lockout, or "" if it is unknown.
+
+    The LDAP server is not queried if the login will be rejected anyway, because of its user name or client address.
+    """
     name, config = requested_name(ctx), await _SETTINGS.find(view)
     if config is None or not config.directory.searches or not is_normalized(name):
         return ""

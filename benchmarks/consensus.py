@@ -37,7 +37,8 @@ The limit is five seconds (cluster/raft/timing.py).
 SMALL_LOG_TAIL = 100
 IDLE_S = 3.0
 FRONT_S = 0.0003
-"""Simulated gateway CPU time per write. It is subtracted from the result."""
+"""The CPU seconds spent before each write to simulate the API gateway. They are subtracted from the measured CPU time.
+"""
 
 PROBE_S = 30.0
 SNAPSHOT_S = 300.0

@@ -68,7 +68,7 @@ def _secrets() -> Mapping[str, bytes]:
 
 
 def _untag(name: str, session_token: str, *, valid: bool) -> ExpensiveRequest:
-    """Return an AWS request with 250,000 tag keys. A session token is its own signing secret."""
+    """Return an AWS Secrets Manager UntagResource request with 250,000 tag keys, signed with `session_token`."""
     keys = [f"{number:x}" for number in range(250_000)]
     body = json.dumps({"SecretId": "a", "TagKeys": keys}, separators=(",", ":")).encode()
     headers: dict[str, str] = {}

@@ -1,8 +1,9 @@
 """`holdfast-bench stalls`: for how long the most expensive single requests block a node's event loop.
 
-A probe requests a path that the loop rejects in one turn, over and over. A stall is the CPU time that the node's
-process uses between two of its responses, so time spent waiting for a processor does not count. The work of other
-threads does, which makes each figure an upper bound.
+While an expensive request runs, a probe repeatedly sends a trivial request that the node rejects within one event loop
+iteration. A stall is the CPU time that the node's process uses between two consecutive responses to the probe, so time
+spent waiting for a processor does not count. The CPU time of the node's other threads is included, which makes each
+figure an upper bound.
 """
 
 from __future__ import annotations
@@ -120,7 +121,10 @@ def _measure(cluster: LocalCluster, request: ExpensiveRequest, rounds: int) -> S
 
 @contextlib.contextmanager
 def _probing(cluster: LocalCluster, nodes: Sequence[LocalNode]) -> Iterator[Callable[[], float]]:
-    """Probe the nodes during the block. After it, the function returns their longest stall in milliseconds."""
+    """Probe the nodes for event loop stalls during the `with` block.
+
+    Yields a function that, when called after the block, returns the longest stall in milliseconds.
+    """
     stop = threading.Event()
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(_connect(cluster, node)) for node in nodes]

@@ -143,7 +143,11 @@ def _evaluate_relative(target: Target, comparison: Comparison | None) -> Verdict
 
 
 def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:
-    """Return the median of the per-round CPU time ratios, as in the report. Background load affects both sides."""
+    """Return the median, over the rounds, of the first server's CPU time per operation divided by that of `server`.
+
+    Ratios are taken per round, as in the report, so that background load affects both servers alike. Returns None if
+    the target is not about CPU time, or if a server was not measured.
+    """
     mine, theirs = (comparison.of(target.workload, name) for name in (comparison.servers[0].name, server))
     if target.figure != "cpu_us" or mine is None or theirs is None:
         return None

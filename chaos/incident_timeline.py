@@ -138,7 +138,11 @@ def unsealed_again(text: str) -> Finder:
 
 
 def first_refused(after: str, text: str, f: frozenset[str] = frozenset()) -> Finder:
-    """Find the first unsuccessful operation of the kinds `f` after a step. `text` may contain {error}."""
+    """Return a Finder for the first unsuccessful operation after the step named `after`.
+
+    text: describes the event; {error} in it is replaced by the operation's error class.
+    f: the kinds of operations that count, such as "write"; empty for all.
+    """
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         began = step(after)(entries)

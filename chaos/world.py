@@ -33,7 +33,10 @@ class Node(Protocol):
     environment: dict[str, str]
     """Variables added to the node's environment at its next start, for faults that need a preloaded library."""
     prefix: list[str]
-    """A command prefix for the next start, applied after `place`, for resource limits and mounts."""
+    """A wrapper command for the node's next start, such as one that sets resource limits or mounts.
+
+    On the command line it follows the wrapper in `place`.
+    """
     daemon: list[str]
     """The `holdfastd` command for the next start; upgrades point it at another installation."""
     place: tuple[str, ...]

@@ -107,7 +107,10 @@ class Entries:
             del self._kept[key]
 
     def confirm(self, mount: str, paths: Container[str], from_s: float, current_s: float) -> None:
-        """Mark cached secrets as fresh at `current_s`, since a watch has reported all their changes from `from_s`."""
+        """Record that a watch has reported every change to `paths` between the times `from_s` and `current_s`.
+
+        Cached secrets that were known to be current at or after `from_s` then count as current at `current_s`.
+        """
         for key, entry in self._kept.items():
             if key.mount == mount and key.path in paths:
                 entry.watched |= entry.as_of_s >= from_s

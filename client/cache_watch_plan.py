@@ -29,7 +29,8 @@ class Lane:
     """The state of one watch.
 
     since: the revision that it resumes from.
-    from_s: the time from which it reports every change. A value requested later is current until a change is reported.
+    from_s: the time from which it reports every change. A secret that was read after that time can therefore be treated
+        as current until the watch reports a change to it.
     is_valid: whether the watch is established.
     """
 

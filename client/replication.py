@@ -12,14 +12,15 @@ from holdfast.proto.errors import OutcomeUnknown
 DR = "sys/replication/dr"
 
 _BECOMES = {"secondary/enable": "secondary", "secondary/promote": "primary", "primary/demote": "secondary"}
-"""The replication mode that proves that each change was applied."""
+"""For each path that changes the replication role, the mode that the status reports once the change is applied."""
 
 
 def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR) -> dict[str, Any]:
     """Request a replication change and return the resulting status. Raises HoldfastError.
 
-    If the response is lost, for example in a leader change, the request cannot be retried, because it invalidates its
-    own token. The replication status then shows whether it was applied.
+    If the response is lost, for example in a leader change, the request cannot be retried, because the change
+    invalidates the token that authorized it. This function then reads the replication status, and raises OutcomeUnknown
+    unless the status shows the expected mode.
     """
     try:
         return dict(client.logical.write(f"{base}/{path}", data).data or {})

@@ -133,7 +133,11 @@ class RetrySession:
         self._reason: HoldfastError | None = None
 
     def slot(self, now: float) -> Slot:
-        """Return the next attempt. Raises the call's error if the backoff overran, as on a suspended machine."""
+        """Return the next attempt.
+
+        Raises the call's error if a write is now too old to retry safely, as when the machine was suspended during the
+        backoff.
+        """
         if self._error is not None and self._is_too_old(now):
             raise self._final(self._error)
         remaining = max(0.001, self._deadline - now)

@@ -120,8 +120,9 @@ class RequestIds:
 
 
 _WRAPPED = ("/holdfast.v1.LogicalService/", "/holdfast.v1.KvService/")
-"""The services whose responses contain secrets. The node rejects a call that it cannot wrap instead of returning
-plaintext.
+"""The gRPC services whose calls request response wrapping if `wrap_ttl_s` is set, since their responses hold secrets.
+
+If a node cannot wrap the response to such a call, it rejects the call instead of returning the secret unwrapped.
 """
 
 

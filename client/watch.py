@@ -54,7 +54,7 @@ class Position:
 
 
 class Attempts:
-    """The attempts to establish a watch. Each established stream resets the deadline for failing over."""
+    """The attempts to establish a watch. When an established stream breaks, the retry deadline starts anew."""
 
     def __init__(self, state: ClientState, position: Position, clock: Callable[[], float]) -> None:
         self._state = state
@@ -118,7 +118,7 @@ class Watch:
 
     @property
     def age_s(self) -> float:
-        """The seconds since the latest time up to which all acknowledged writes have been reported.
+        """How far the watch may lag, in seconds: every write acknowledged longer ago than this has been reported.
 
         It is infinite before the first heartbeat, and at most `heartbeat_s` plus the network delay while the node is
         serving.

@@ -255,8 +255,8 @@ class StorageFailed(Fatal):
 SETTLING = InvalidArgument, NotFound, AlreadyExists, Conflict, FailedPrecondition
 """Errors of a retried write that also prove that its earlier attempts had no effect.
 
-The cluster looks up the request ID before it raises one of these. Authentication, seal and internal errors are raised
-before that lookup.
+The cluster raises these only after it has looked up the request ID and found no earlier attempt that was applied.
+Authentication, seal and internal errors prove nothing, because they are raised before that lookup.
 """
 
 

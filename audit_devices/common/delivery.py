@@ -79,7 +79,7 @@ class Transport(Protocol):
 
 
 class _Entry:
-    """A queued entry. bytes: empty once its request has been cancelled."""
+    """A queued audit entry. bytes: the encoded entry, which is emptied if its request is cancelled."""
 
     __slots__ = ("bytes", "future")
 
@@ -97,7 +97,10 @@ class _Entry:
 
 
 class Sender:
-    """An AuditSink over a transport. timeout_s: the timeout of one batch. line_bytes_max: the line limit."""
+    """An AuditSink that queues entries and sends them in batches over a transport.
+
+    timeout_s: the timeout of one batch. line_bytes_max: the maximum size of one line.
+    """
 
     def __init__(self, transport: Transport, chain: Chain, *, timeout_s: float, line_bytes_max: int) -> None:
         chain.name_lines()
@@ -216,9 +219,9 @@ class Sender:
     async def _settle_before(self) -> None:
         """Resend the lines of an earlier batch whose outcome is unknown.
 
-        If they are rejected, the first attempt may still have been stored, so a new chain begins. Continuing or
-        rewinding
-        the old chain could show a false gap.
+        If the receiver rejects them now, it may still have stored the first attempt, so a new hash chain begins.
+        Continuing the old chain after these lines, or from before them, could make a verifier report a gap that does
+        not exist.
         """
         try:
             await self._settle()

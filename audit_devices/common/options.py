@@ -10,7 +10,10 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 TIMEOUT_MS_MAX = 10_000
 TIMEOUT_MS_DEFAULT = 1500
-"""The maximum and the default of write_timeout, in milliseconds. The core waits for 2 s."""
+"""The maximum and the default of write_timeout, in milliseconds.
+
+The default is below the 2 s for which a request waits for an audit device to record its entry.
+"""
 
 
 def write_timeout_s(value: str) -> float:
@@ -24,7 +27,7 @@ def write_timeout_s(value: str) -> float:
 
 
 def host_and_port(address: str, field: str) -> tuple[str, int]:
-    """Parse "host:port" or "[IPv6]:port". Raises InvalidArgument for `field`."""
+    """Parse "host:port" or "[IPv6]:port". Raises InvalidArgument, naming the option `field`, if it is malformed."""
     host, mark, port = address.rpartition(":")
     bracketed = host.startswith("[") and host.endswith("]")
     plain = host[1:-1] if bracketed else host

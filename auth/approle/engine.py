@@ -83,8 +83,10 @@ class ApproleMethod:
 
 
 async def _meets(ctx: HandlerContext, view: StorageView) -> str:
-    """Return the key that serializes logins with the same limited-use secret ID, or "": other logins cannot
-    conflict."""
+    """Return a key that is the same for all logins with one limited-use secret ID, so that they run one at a time.
+
+    Returns "" for any other login, which has no use count to update and so cannot conflict with concurrent logins.
+    """
     try:
         role, _, hashed, secret = await _load_login_records(ctx, view)
     except LoginRejected:
@@ -117,7 +119,10 @@ async def _load_login_records(ctx: HandlerContext, view: StorageView) -> _LoginR
 
 
 def _as_typed(text: str) -> Iterator[str]:
-    """Yield the string, and then its stripped form: a value that is read from a file ends with a newline."""
+    """Yield a submitted ID as it is and then, if that differs, without surrounding whitespace.
+
+    An ID that the client read from a file often ends with a newline.
+    """
     yield text
     if (stripped := text.strip()) != text:
         yield stripped

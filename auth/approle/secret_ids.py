@@ -167,8 +167,10 @@ def _drawn(ctx: HandlerContext) -> str:
 
 
 def _within(requested: int | None, bound: int, name: str, of_role: str) -> int:
-    """Return the requested limit, or the role's by default. 0 means unlimited. Raises InvalidArgument above
-    the role's."""
+    """Return the limit requested for a new secret ID, or the role's limit (`bound`) if none was requested.
+
+    0 means unlimited. Raises InvalidArgument if the requested limit exceeds the role's.
+    """
     if requested is None:
         return bound
     if bound and (requested == 0 or requested > bound):

@@ -22,7 +22,10 @@ T = TypeVar("T")
 TIMEOUT_S = 5
 
 _TRANSIENT = ("Throttling", "ThrottlingException", "RequestLimitExceeded", "RequestExpired", "ExpiredToken")
-"""Error codes with status 400 that say nothing about the instance or principal."""
+"""AWS error codes that have status 400 but do not mean that the instance or principal is unknown.
+
+They raise Unavailable instead of rejecting the login.
+"""
 
 
 class Access(msgspec.Struct, frozen=True):

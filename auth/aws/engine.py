@@ -261,7 +261,12 @@ async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 def _login_of(role: Role, alias: str, presented: str, attributes: Mapping[str, str], kept: Sequence[str]) -> Login:
-    """Build the login. kept: the alias metadata keys, which for an inferred instance differ from the token's."""
+    """Build the login of an authenticated principal or instance.
+
+    alias: the entity alias name. presented: the token's display name. attributes: the token metadata.
+    kept: the keys that are copied to the alias metadata. For a role that infers an EC2 instance, they may include
+        `inferred_*` keys in addition to those of `attributes`.
+    """
     inferred = {
         "inferred_entity_type": role.inferred_entity_type,
         "inferred_entity_id": attributes.get("instance_id", ""),

@@ -43,7 +43,10 @@ def parse(arn: str) -> Name:
 
 
 def matches_any_pattern(arn: str, patterns: Collection[str]) -> bool:
-    """Return whether an ARN matches a pattern. Only a trailing * is a wildcard, because a path may contain one."""
+    """Return whether an ARN matches one of the patterns.
+
+    Only a trailing * is a wildcard. Any other * is literal, because an IAM path may contain that character.
+    """
     return bool(arn) and any(
         arn.startswith(pattern[:-1]) if pattern.endswith("*") else arn == pattern for pattern in patterns
     )

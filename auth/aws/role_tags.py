@@ -204,7 +204,11 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _deny(roles: Roles[Role], ctx: HandlerContext, view: StorageView) -> Response:
-    """Deny a tag. Raises InvalidArgument for a mistyped tag, which would leave the intended tag valid."""
+    """Add a role tag to the deny list.
+
+    Raises InvalidArgument if the tag's signature does not match its role. Such a tag is probably mistyped, and denying
+    it would leave the intended tag valid.
+    """
     tag = _requested_tag(ctx)
     named = re.search(":r=([^:]+):", tag)
     role = await roles.load(view, named[1]) if named else None

@@ -16,7 +16,10 @@ _DIGESTS = {bytes.fromhex("2b0e03021a"): hashes.SHA1, bytes.fromhex("60864801650
 
 
 class Signed(NamedTuple):
-    """A signed message. covered: the signed bytes, which are the content or include its digest."""
+    """A parsed PKCS#7 message.
+
+    covered: the bytes that the signature covers: either the content, or signed attributes that include its digest.
+    """
 
     content: bytes
     covered: bytes

@@ -82,11 +82,12 @@ async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: by
 async def fetch_next(
     context: PeriodicContext, view: StorageView, authorities: Callable[[StorageView], Awaitable[Sequence[str]]]
 ) -> bool:
-    """Refresh one CRL that is due, and return whether there was one.
+    """Refresh one CRL that is due, and return whether one was refreshed.
 
-    The most recently fetched CRLs go first, so that an unreachable CRL does not block the others. Its error is raised
-    if no
-    other CRL was refreshed. authorities: returns the roles' certificates, in PEM.
+    The CRLs that are due are tried in order of their last successful fetch, most recent first, so that a CRL whose URL
+    stays unreachable does not block the others. If all of them fail, the last error is raised.
+
+    authorities: returns the roles' certificates, in PEM.
     """
     now, due = int(context.now.timestamp()), list[tuple[str, CrlMetadata]]()
     for name in await view.list("crls", limit=LISTS_MAX):

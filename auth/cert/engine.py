@@ -126,8 +126,12 @@ class CertMethod:
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """Re-evaluate a login for token renewal. The client must present a certificate with the same name and
-        CA key. With disable_binding, the CRLs are checked for the certificate of the login instead."""
+        """Re-evaluate a login for token renewal.
+
+        The client must present a certificate with the same common name and authority key ID as at login. With
+        disable_binding it need not present one; the serial number recorded at login is checked against the CRLs
+        instead.
+        """
         name, config = metadata.get("cert_name", ""), await _SETTINGS.load(view)
         role = await _ROLES.load(view, name)
         if role is None:

@@ -122,9 +122,11 @@ def check_crl(
 def check_successor(
     fetched_crl: x509.CertificateRevocationList, stored: x509.CertificateRevocationList, cas: Sequence[x509.Certificate]
 ) -> None:
-    """Raise Unavailable unless a fetched CRL may replace the stored one; CRLs are usually fetched without TLS.
+    """Raise Unavailable unless a fetched CRL may replace the stored one.
 
-    If its CA is not among `cas`, the signature is checked at each login instead, against the client's chain."""
+    CRLs are usually fetched without TLS, so the new one must be signed by the same CA, have the same scope and not be
+    older. If that CA is not among `cas`, the signature is checked at each login instead, against the client's chain.
+    """
     signers = [ca for ca in cas if ca.subject == stored.issuer and _signed(stored, ca)]
     if signers and not _signed(fetched_crl, signers[0]):
         raise Unavailable("the fetched CRL is not signed by the CA of the stored one: write it again if the CA changed")

@@ -30,7 +30,9 @@ LEEWAY_S, SKEW_S = 150, 60
 class Role(AnyRole, frozen=True, kw_only=True):
     """A JWT role. `auth.jwt.engine.ROLE` describes the fields. Bound claims are JSON scalars or lists of them.
 
-    is_untyped: no write has set role_type. Releases before 0.3.0 ignore this field and accept only JWT logins.
+    is_untyped: role_type has never been set explicitly, so the role accepts JWT logins and, if it has
+        allowed_redirect_uris, OIDC logins. Releases before 0.3.0 ignore this field and accept only JWT logins for the
+        role.
     """
 
     role_type: str = "jwt"
@@ -53,7 +55,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
 
     @property
     def accepts_oidc(self) -> bool:
-        """Whether users can log in at the provider."""
+        """Whether the role allows interactive logins through the OIDC provider."""
         return self.role_type == "oidc" or (self.is_untyped and bool(self.allowed_redirect_uris))
 
 
@@ -196,7 +198,10 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
 
 
 def check_patterns(role: Role) -> list[str]:
-    """Raise InvalidArgument for a bound claim that can never match. Return a warning for each "*" that is literal."""
+    """Raise InvalidArgument for a bound claim that can never match.
+
+    Return a warning for each role parameter that contains a "*" which is matched literally, not as a wildcard.
+    """
     if not all(map(_claim_strings, role.bound_claims.values())):
         raise InvalidArgument("a claim in bound_claims has no value, so it can never match", field="bound_claims")
     patterns = {

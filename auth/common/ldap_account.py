@@ -24,7 +24,10 @@ _ACCOUNTDISABLE = 0x2
 """The flag in Active Directory's userAccountControl."""
 
 _LOCKED_BY_ADMINISTRATOR = "000001010000Z"
-"""OpenLDAP's permanent lock. Other values follow failed logins, which anyone can cause, and outlast the lock."""
+"""The value of OpenLDAP's pwdAccountLockedTime that means that an administrator has locked the account.
+
+Other values are ignored: they result from failed logins, which anyone can cause, and remain after the lockout ends.
+"""
 
 _FILETIME_TO_UNIX_S = 11_644_473_600
 _USERNAME_TEST = re.compile(r"\(([A-Za-z][\w;-]*)[^=()]*=([^()]*)\{\{\s*\.Username\s*\}\}([^()]*)\)")

@@ -71,7 +71,11 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
 
     @property
     def alias_attribute(self) -> str:
-        """The attribute that identifies a person. In Active Directory the default, cn, is a display name."""
+        """The LDAP attribute that identifies a user: `userattr`, in lower case.
+
+        If `upndomain` is set and `userattr` is cn (the default), it is userPrincipalName instead, because in Active
+        Directory cn is only a display name.
+        """
         attribute = self.userattr.lower()
         return _UPN if self.upndomain and attribute == "cn" else attribute
 

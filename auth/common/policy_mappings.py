@@ -60,8 +60,10 @@ async def policies_of(view: StorageView, groups: Sequence[str]) -> set[str]:
 
 
 class Entries(Records[Entry]):
-    """The user or group mappings. members: POLICIES, WITH_GROUPS, or "value" (Vault's older name for the policies).
-    path: the API path, if it differs from `kind`.
+    """The stored mappings from users, or from groups, to policies.
+
+    kind: the storage prefix, such as "users" or "groups". path: the API path, if it differs from `kind`.
+    members: the write parameters: POLICIES, WITH_GROUPS, or a single "value" (Vault's older name for the policies).
     """
 
     def __init__(self, kind: str, members: Mapping[str, Field], about: str, *, path: str = "") -> None:

@@ -37,7 +37,7 @@ class Records(ABC, Generic[T]):
     one, many: the singular and plural noun for help and errors. about: the help of a record's path.
     capture: the name of the path parameter. exact: whether names are case-sensitive.
     creates: whether writing a new record needs the "create" capability. count_max: the record limit, or 0 for none.
-    asks_outside: see OperationSpec.
+    asks_outside: whether a write waits for an external server, and so uses a separate pool (see OperationSpec).
     """
 
     def __init__(

@@ -54,7 +54,8 @@ class Roles(Records[T]):
     check: raises InvalidArgument for an invalid role, and returns warnings.
     path: the API path. plural: a second list path, which Vault's clients use.
     finish: completes a role before it is stored, and may contact external services.
-    aliases: further deprecated names, by token parameter. They apply if neither of its other names is set.
+    aliases: maps a token parameter to an additional deprecated name that this auth method accepts for it. That name is
+        used only if the request has neither the parameter nor its usual deprecated name.
     gated: parameters that releases before 0.3.0 would not enforce. Setting one requires that feature level.
     """
 
@@ -143,8 +144,9 @@ class Roles(Records[T]):
         view: StorageView,
         check: Callable[[T, Mapping[str, str]], None] | None = None,
     ) -> Login | None:
-        """Re-evaluate a login for token renewal, with the role that its metadata names. Groups are left unchanged.
+        """Re-evaluate a login for token renewal, with the current version of the role that the token's metadata names.
 
+        The result lists no groups, which leaves the entity's group memberships unchanged.
         check: raises LoginRejected if the role no longer accepts the identity in the metadata.
         """
         role = await self.load(view, metadata.get("role", ""))

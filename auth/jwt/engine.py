@@ -413,9 +413,11 @@ class _JwtRoles(Roles[Role]):
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None
     ) -> RecordWithWarnings[Role]:
-        """Build a role. Without role_type, a new role accepts JWTs, as in 0.2.0, and OIDC logins, as in Vault.
+        """Build a role, and choose its type if a new role has no role_type.
 
-        A role that binds nothing would accept every JWT of its issuer, so it accepts only OIDC logins.
+        Such a role accepts both JWT logins (the default in release 0.2.0) and OIDC logins (Vault's default). However,
+        if it has allowed_redirect_uris and no bound_* constraint, it accepts only OIDC logins, because it would
+        otherwise accept every JWT of its issuer.
         """
         if ctx.data["role_type"] is not None:
             before = before and msgspec.structs.replace(before, is_untyped=False)

@@ -149,7 +149,10 @@ def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, s
 
 
 def _measure(fleets: dict[str, Fleet], names: Sequence[str], plan: Plan) -> tuple[list[ServerSummary], list[Series]]:
-    """Run the workloads. Memory is the highest value after any workload."""
+    """Run the workloads, and return a summary of each server and the measurements.
+
+    A server's memory is sampled after each workload, and its summary has the highest sample.
+    """
     clusters = [each.cluster for each in fleets.values()]
     terms = {cluster.name: cluster.read_term() for cluster in clusters}
     memory, series = dict.fromkeys(fleets, 0.0), list[Series]()

@@ -38,7 +38,11 @@ _RULES = {
 
 @dataclass(frozen=True)
 class FleetSize:
-    """The size of a fleet. Each policy belongs to one application. names: the number of names in the listed folder."""
+    """The size of a fleet.
+
+    policies: also the number of applications, since each has one policy.
+    names: the number of secrets in the folder that the list workload lists.
+    """
 
     tokens: int
     policies: int

@@ -53,19 +53,19 @@ class Calls(Protocol):
         """Build a request that writes a new version of a secret."""
 
     def get_many(self, numbers: Sequence[int]) -> Call:
-        """Read several secrets with one request. Raises UnsupportedFeature."""
+        """Build one request that reads several secrets. Raises UnsupportedFeature if the API has no batch read."""
 
     def put_many(self, numbers: Sequence[int]) -> Call:
-        """Create several new secrets with one request. Raises UnsupportedFeature."""
+        """Build one request that creates several secrets. Raises UnsupportedFeature if the API has no bulk write."""
 
     def encrypt_many(self, count: int) -> Call:
-        """Encrypt `count` passwords with one request. Raises UnsupportedFeature."""
+        """Build one request that encrypts `count` passwords. Raises UnsupportedFeature without a transit engine."""
 
     def list(self, folder: str, names: int) -> Call:
         """List all pages of a folder that contains `names` entries."""
 
     def watch(self, number: int) -> Call:
-        """Watch for changes of a secret. Raises UnsupportedFeature."""
+        """Build a request that watches a secret for changes. Raises UnsupportedFeature if the API has no watches."""
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:
         """Log in with AppRole, then read the secrets in `then_get` sequentially with the new token."""
@@ -95,7 +95,7 @@ class Server(Protocol):
         """Open connections spread over all nodes. Raises UnsupportedFeature if only one node serves requests."""
 
     def sdk(self) -> ClientConfig:
-        """Return the Python SDK configuration for the leader. Raises UnsupportedFeature."""
+        """Return the Python SDK configuration for the leader. Raises UnsupportedFeature if the SDK cannot be used."""
 
     def close(self) -> None:
         """Stop any processes that were started for this server."""

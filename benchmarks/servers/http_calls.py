@@ -87,7 +87,10 @@ def _get(headers: Headers, number: int) -> Call:
     password = expected["password"].encode()
 
     def wrong(response: bytes) -> str:
-        """Search for the secret's unique password, because parsing would cost more than the request."""
+        """Return "" if the response contains the secret's unique password, and otherwise a failure message.
+
+        The JSON is not parsed, because that would cost more CPU time than the request.
+        """
         return "" if password in response else WRONG
 
     return Call(_DATA + sample_secrets.path(number).encode(), headers, b"", wrong, method=b"GET")

@@ -141,7 +141,8 @@ class Http2Connection:
     def _block(self, method: bytes, headers: Headers) -> bytes:
         """Return a request's HPACK-compressed headers, except :path.
 
-        The second time that the same headers are encoded, the result has only table indexes and is cached.
+        The first encoding of a set of headers adds them to the dynamic table. The second consists only of indexes into
+        that table, so it is cached for later requests.
         """
         known = self._blocks.get((method, headers))
         if known:

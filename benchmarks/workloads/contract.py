@@ -41,8 +41,8 @@ class Workload:
 
     summary: a human-readable description.
     secrets: the number of secrets that must be loaded first.
-    ready: sets up a round, such as its connections. Only the `RunLoad` that it yields is measured.
-        Raises UnsupportedFeature.
+    ready: sets up a round, such as its connections. Only the `RunLoad` that it yields is measured. It raises
+        UnsupportedFeature if the server lacks a feature that the workload needs.
     local: the workload sends no requests to the server.
     """
 

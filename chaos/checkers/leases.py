@@ -96,7 +96,11 @@ def _leases(entries: Sequence[Entry]) -> dict[str, _Lease]:
 
 
 def _leader_intervals(entries: Sequence[Entry], grace_ns: float) -> list[tuple[float, float]]:
-    """Return the intervals with an unsealed leader, minus each grace period; all time if nothing was monitored."""
+    """Return the intervals in which an unsealed leader could expire leases, in nanoseconds.
+
+    The grace period at the start of each leadership is excluded. If the history has no node states, the result is one
+    unbounded interval.
+    """
     led: list[tuple[float, float]] = []
     watched, leader, highest, since, seen = False, ("", -1), -1, 0.0, 0.0
     for entry in entries:

@@ -130,10 +130,10 @@ class _Register:
     def _fill_gaps(self) -> None:
         """Match each version that no client saw with a write whose outcome is unknown.
 
-        That write must have been invoked before any later version was observed.
-
-        These deadlines increase with the version, so greedily assigning the earliest remaining write is exact. A CAS
-        fits only one version and is preferred.
+        That write must have been invoked before any later version was observed, which gives each version a deadline.
+        The deadlines increase with the version, so giving each version in turn the earliest remaining write finds a
+        matching whenever one exists. A check-and-set can create only the version after its expected one, so for that
+        version it is preferred to a plain write.
         """
         top = max([0, *self._writes, *(read.version for read in self._reads)])
         limits: dict[int, Step | None] = {}

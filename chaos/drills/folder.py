@@ -93,7 +93,10 @@ class Folder:
         return frozenset((self.path / "nodes").read_text().split())
 
     def write_next_step(self, text: str, seen_s: float) -> None:
-        """Store the text of `holdfast operator drill -hint`. It reflects all commands up to `seen_s` (monotonic)."""
+        """Store the text that `holdfast operator drill -hint` shows.
+
+        seen_s: the monotonic time up to which the text takes the operators' commands into account.
+        """
         new = self.path / "next-step.new"
         new.write_text(f"{seen_s}\n{text}")
         new.replace(self.path / "next-step")

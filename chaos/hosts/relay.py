@@ -106,8 +106,8 @@ class Relay:
     async def _pump(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, link: Link) -> None:
         """Forward one direction of a connection, delaying each chunk as the link specifies.
 
-        A queue prevents delays from accumulating. All data read is delivered before returning, unless the receiver has
-        disconnected.
+        Reading continues while earlier chunks wait in a queue, so the delays of consecutive chunks overlap instead of
+        adding up. All data read is delivered before returning, unless the receiver has disconnected.
         """
         queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(maxsize=256)
         loop = asyncio.get_running_loop()

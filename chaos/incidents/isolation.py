@@ -1,7 +1,8 @@
 """Shared steps and measures for replaying the network isolation incident at Tesla (November 2022).
 
-The cluster's network rules model the incident's network update. Administrators work on the nodes' network, which the
-update allows; applications are on another network. DNS changes affect the applications' lookups of nodes.
+In the incident, a network configuration update cut applications off from their secrets. Here, a Holdfast network rule
+stands for that update: it allows the nodes' network, where the administrators work, but not the applications' network.
+DNS changes affect the applications' lookups of nodes.
 """
 
 from __future__ import annotations

@@ -75,7 +75,8 @@ def restore_damaged(world: World) -> Injection:
 def rebuild_node(world: World, node_id: str) -> None:
     """Restart a node with an empty disk and the same id, then transfer leadership.
 
-    A leader that received acknowledgements from the old disk does not replicate to the node (cluster/raft/DESIGN.md).
+    The transfer is necessary because a leader does not replicate to a node that has lost log entries which it had
+    acknowledged to that leader (cluster/raft/DESIGN.md).
     """
     world.cluster.kill(node_id)
     world.cluster.wipe(node_id)

@@ -32,7 +32,7 @@ LOGIN_MOUNT = "flood"
 
 NO_RESPONSE = "no response"
 _MISSED = frozenset({NO_RESPONSE, "404", "405", "501", "UNIMPLEMENTED", "NOT_FOUND"})
-"""Outcomes that do not show that a request reached the code that it is meant to load."""
+"""The outcomes, such as an unknown path, that do not prove that a flood request reached its intended handler."""
 
 Send = Callable[[int], str]
 """Sends the request with this sequence number; returns the response's status, or NO_RESPONSE."""
@@ -90,8 +90,11 @@ class GrpcRequest:
 
 
 def expensive_requests(now: datetime) -> dict[str, HttpRequest | GrpcRequest]:
-    """Return the requests of a flood, by name: whatever costs a parser most per byte, and logins. The large bodies must
-    be rejected unparsed; the small ones are just within what a node parses without a token."""
+    """Return the requests of a flood, by name: logins, and the bodies that are most expensive to parse per byte.
+
+    A node must reject the large bodies without parsing them. The small bodies are just below the limits up to which a
+    node parses a request that has no token.
+    """
     small_json = b'{"a":[1e1' + b",1e1" * 3999 + b'],"b":"' + b"\\ud83d\\ude00" * 20_000 + b'"}'
     small_form = b"a=%" + b"%41" * 4000 + b"\\" * 240_000
     numbers = b'{"a":"\\ud83d\\ude00","b":[1.10' + b",0" * 520_000 + b"]}"

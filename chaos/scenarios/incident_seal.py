@@ -46,7 +46,9 @@ NODES = ("node-1", "node-2", "node-3", "node-4", "node-5")
 MINUTE_S = 60.0
 TIME_SCALE = 60.0
 GRACE_S = 3.0
-"""`seal.quorum_loss_grace` in real seconds: three minutes of incident time, compared with two in the original.
+"""`seal.quorum_loss_grace` in real seconds. The scenario runs 60 times faster than the incident, so this stands for
+three minutes; the real cluster sealed after two.
+
 With a shorter grace period, an election on a busy machine seals nodes that are not partitioned.
 """
 
@@ -70,7 +72,8 @@ SERVED: Finder = first_served(NETWORK_BACK, "the first application write succeed
 def incident(*, attempt: Finder, emergency: Finder) -> Incident:
     """Return the real incident's timeline, for comparison with a run.
 
-    `attempt` and `emergency` find this scenario's counterparts of the incident's manual steps.
+    attempt: finds the run's counterpart of the on-call engineer's manual unseal attempt.
+    emergency: finds its counterpart of the emergency recovery of the unseal keys.
     """
     return Incident(
         "Seal and unseal failure at Spotify, January 2023",

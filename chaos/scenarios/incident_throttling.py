@@ -56,7 +56,11 @@ def all_run(entries: Sequence[Entry]) -> Moment | None:
 
 
 def incident(*, caching: Finder, again: Finder) -> Incident:
-    """Return the original timeline. `caching` and `again` find this scenario's caching layer and redeployment."""
+    """Return the real incident's timeline, for comparison with a run.
+
+    caching: finds the run's counterpart of the introduction of a cache for secrets.
+    again: finds its counterpart of the successful second deployment.
+    """
     return Incident(
         "Throttling of AWS Secrets Manager at DoorDash, March 2022",
         "14:00",

@@ -116,7 +116,10 @@ class ReplicatedWrites:
         return record_call(world.history, invoke, lambda: client.kv.put(f"{FOLDER}/{name}", value), writes=True)
 
     def _rotate(self, world: World, stop: threading.Event, site: str, cluster: Cluster) -> None:
-        """Rotate the data key repeatedly. A secondary rejects that, and an isolated old primary does not."""
+        """Request a rotation of one cluster's data key repeatedly.
+
+        A secondary rejects the request. An old primary that is isolated and unaware of the failover still accepts it.
+        """
         while not stop.wait(self.rotation_interval_s):
             invoke = world.history.invoke(f"{self.name}-keys-{site}", "rotate", node=site)
             with cluster.client(timeout_s=self.timeout_s, max_retries=0) as client:

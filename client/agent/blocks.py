@@ -146,7 +146,11 @@ class Block:
         return result
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
-        """Yield the nested blocks with this name, at most `most` if set. `config` allows a `config` block in each."""
+        """Yield the nested blocks with this name.
+
+        most: if not 0, the maximum number of such blocks; an error is recorded if there are more.
+        config: whether each of them may contain a `config` block.
+        """
         result = [element for item in self._body.items if item.key == name for element in self._of(item, config=config)]
         self._known.add(name)
         if most and len(result) > most:

@@ -43,9 +43,11 @@ class Child:
         self.ignored: list[signal.Signals] = []
 
     def have(self, variables: Mapping[str, str]) -> str:
-        """Start, restart or signal the program for these variables. Raises LocalError.
+        """Start the program with these environment variables or, if they have changed, restart or signal it as
+        configured.
 
-        Return a description of the action for the log, or "" if nothing was done.
+        Returns a description of the action for the log, or "" if nothing was done. Raises LocalError if the program
+        cannot be started.
         """
         if self._process is None:
             self._start(variables)

@@ -160,9 +160,10 @@ class Secrets:
         return any(entry.lease_id for entry in self._cache.values())
 
     def renew(self) -> list[str]:
-        """Renew leases without re-reading anything, instead of calling `begin`. Secrets without a lease are evicted.
+        """Renew the leases that are due, and evict the secrets that have no lease.
 
-        Return the paths whose leases can no longer be renewed. Each is reported once.
+        This replaces `begin` for a caller that keeps leases alive but does not read secrets again. Returns the paths
+        whose leases can no longer be renewed. They are evicted, so each is reported once.
         """
         self._unavailable = None
         self._cache = {key: entry for key, entry in self._cache.items() if entry.lease_id}
@@ -277,7 +278,7 @@ class Secrets:
         return self._interval_s
 
     def _mount_of(self, path: str) -> tuple[str, bool]:
-        """Return a path's mount and whether it is versioned. If the mount is not visible, the path is used as it is."""
+        """Return a path's mount and whether it is KV version 2, or (path, False) if the mount cannot be looked up."""
         if path not in self._mounts:
             try:
                 mount = self._request(self._client.logical.read, f"sys/internal/ui/mounts/{path}").data or {}

@@ -31,7 +31,8 @@ def list_(path: str, data: Mapping[str, Any] | None, *, stale: bool) -> Call[Log
 def write(path: str, data: Mapping[str, Any] | None) -> Call[LogicalResponse]:
     """Build the call that creates or updates a path.
 
-    A login changes nothing but issuing a token, so its error is final regardless of earlier attempts.
+    A login's only effect is to issue a token. A failed login therefore raises its own error, instead of OutcomeUnknown,
+    even if an earlier attempt may have been applied.
     """
     return _execute(pb.OPERATION_WRITE, path, data, _effect_of(path, Effect.WRITE))
 

@@ -101,7 +101,10 @@ class App:
 
     @contextmanager
     def preparing(self, client: Client) -> Iterator[Client]:
-        """Yield a client for preliminary reads, which are always sent and never wrapped."""
+        """Yield a client for the reads that a command needs before its main request.
+
+        These reads are sent even with -output-curl-string or -output-policy, and their responses are never wrapped.
+        """
         if not (self.shows_requests or self.config().wrap_ttl_s):
             yield client
             return
@@ -167,7 +170,10 @@ class App:
             click.echo(text)
 
     def key_share(self, arguments: str | None, nonce: str = "") -> str:
-        """Return a key share: `arguments`, standard input for "-", or else hidden input. The prompt shows `nonce`."""
+        """Return the key share that was given as the command's argument (`arguments`).
+
+        "-" reads it from standard input. None asks for it at a hidden prompt, which shows `nonce` if there is one.
+        """
         if arguments is None:
             return hidden((f"Operation nonce: {nonce}\n" if nonce else "") + "Unseal Key (will be hidden): ")
         if arguments == "-":

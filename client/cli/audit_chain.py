@@ -1,7 +1,7 @@
-"""Verifies the hash chains of audit logs. Only the cluster can verify who wrote the lines.
+"""Verifies the hash chains of audit logs. The MACs, which prove who wrote the lines, are left to the cluster.
 
-A file written by a node is one unnamed chain. Lines sent over the network carry a chain ID. They may have a syslog
-prefix, be interleaved with other nodes' lines, be duplicated, and arrive slightly out of order.
+A file written by a node is one unnamed chain: its lines have no chain ID. Lines sent over the network carry a chain ID.
+They may have a syslog prefix, be interleaved with other nodes' lines, be duplicated, and arrive slightly out of order.
 """
 
 from __future__ import annotations

@@ -57,8 +57,8 @@ FORWARDED_SIGNALS = (
 )
 """The signals that are forwarded to the program.
 
-Some web servers stop on SIGWINCH. On SIGTSTP a program may restore its terminal before it stops, so this process must
-not return control to the shell until then.
+SIGWINCH is included because some web servers use it as a stop signal. SIGTSTP is forwarded instead of stopping this
+process at once, because the program may need to restore the terminal before the shell regains control.
 """
 
 TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH, signal.SIGTSTP)

@@ -31,9 +31,9 @@ class Selection:
         return bool(self.path or self.to)
 
     def mount(self, mount: str, *, single: bool = False) -> str:
-        """Return the target mount, with a trailing slash, to create for a source mount if none exists.
+        """Return the path, with a trailing slash, of the mount to create in the target for this source mount.
 
-        single: `path` is itself a secret, so it cannot be the mount.
+        single: the selected `path` names one secret, so the destination names a secret too and its parent is the mount.
         """
         if self.covers(mount):
             return self.target(mount)

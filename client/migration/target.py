@@ -25,7 +25,7 @@ VERSIONS_KEPT = 10
 
 
 class Outcome(enum.StrEnum):
-    """The outcome for one secret or document, or what it would be without `-dry-run`."""
+    """The outcome for one secret or configuration object. With `-dry-run`, the outcome that a real run would have."""
 
     COPIED = "copied"
     UPDATED = "updated"
@@ -166,7 +166,10 @@ class Target:
         return self._same(mount, path, [(by_number[version.version], version.version) for version in common])
 
     def _same(self, mount: str, path: str, pairs: Sequence[tuple[Version, int]]) -> bool:
-        """Return whether each source version matches the target version of the paired number; 0 is the current one."""
+        """Return whether the source and the target have the same data in every pair of versions.
+
+        pairs: each has a source version and the number of a target version, where 0 means the current version.
+        """
         wanted = [(path, number) for _, number in pairs]
         for (version, _), found in zip(pairs, self._client.kv.get_many(wanted, mount=mount), strict=True):
             if isinstance(found, HoldfastError):

@@ -53,7 +53,10 @@ class _Idle:
 
 
 class _Attempts:
-    """A request across its attempts. id: lets nodes deduplicate it; "" if it must not be sent twice."""
+    """The state that all attempts to forward one request share.
+
+    id: the request ID by which nodes recognize a repeated attempt; "" if the request must not be sent twice.
+    """
 
     def __init__(self, request: Request, request_id: str) -> None:
         self.request = request
@@ -61,7 +64,7 @@ class _Attempts:
         self._since_s: float | None = None
 
     def headers(self, now_s: float) -> Iterator[tuple[str, str]]:
-        """Yield the headers of the next attempt, including the age of the first attempt."""
+        """Yield the next attempt's headers. A retry with a request ID includes the time since the first attempt."""
         yield from (one for one in self.request.headers if one[0].lower() not in _HOP_BY_HOP)
         if self.request.token:
             yield "X-Vault-Token", self.request.token
