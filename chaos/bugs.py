@@ -167,8 +167,8 @@ BUGS: dict[str, KnownBug] = {
             ),
             Patch(
                 "core/tokens/engine.py",
-                "store.by_accessor(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)\n",
-                "store.by_accessor(view, ctx.caller.accessor, now=ctx.now, mounted=ctx.auth_mounts)\n"
+                "store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)\n",
+                "store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)\n"
                 "    known = known or store._SEEN.get(ctx.caller.accessor)\n",
             ),
         ),
@@ -307,6 +307,18 @@ if self._served > 200:
                 "cluster/replication/transitions.py",
                 "            fork=fork,\n",
                 "            fork=replace(fork, after=self._raft.state.last_revision),\n",
+            ),
+        ),
+    ),
+    "decrypt-with-wrong-name": KnownBug(
+        "a secondary's readiness check decrypts records under a wrong name, so the secondary is never promotable",
+        ("decrypts-after-rotations",),
+        "a promotion after which the old primary becomes a secondary",
+        (
+            Patch(
+                "server/replication/readiness.py",
+                "self._barrier().decrypt(key, stored[_REVISION_BYTES:])",
+                'self._barrier().decrypt(key + b"x", stored[_REVISION_BYTES:])',
             ),
         ),
     ),

@@ -13,7 +13,7 @@ from holdfast.chaos.bugs import BUGS, inject_bug
 from holdfast.chaos.checkers.availability import RefusesWrites, ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedEnd
 from holdfast.chaos.checkers.leases import LeasesKeepTime
-from holdfast.chaos.checkers.replication import CopiedIsKept
+from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.checkers.simple import RevokedStaysRevoked
 from holdfast.chaos.checkers.stability import NoElection, NoSeal
@@ -135,6 +135,12 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "timeline": [at(4, part_sites(), until=10), at(7, do("the other cluster is promoted", promote_second_cluster))],
         "duration_s": 12,
         "invariants": [CopiedIsKept(), NoUnexpectedEnd()],
+    },
+    "decrypt-with-wrong-name": {
+        "workload": [ReplicatedWrites()],
+        "timeline": [at(4, part_sites(), until=10), at(7, do("the other cluster is promoted", promote_second_cluster))],
+        "duration_s": 12,
+        "invariants": [DecryptsAfterRotations(), NoUnexpectedEnd()],
     },
     "wrong-digest": {"workload": [Registers(clients=2)], "duration_s": 4},
 }

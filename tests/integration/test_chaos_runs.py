@@ -109,7 +109,7 @@ def test_the_proxy_refuses_to_cut_links_where_it_cannot_see_whose_connections_ar
         cut = LinkState(frozenset({Link("a", "b")}))
         host.apply(cut)
         monkeypatch.setattr(os, "listdir", closed)
-        with pytest.raises(HostError, match="connections are those of a"):
+        with pytest.raises(HostError, match="identify the connections of a"):
             host.apply(cut)
         host.apply(LinkState())
 

@@ -101,7 +101,7 @@ def test_a_rehearsal_does_what_the_runbook_says(production: FakeNode, tmp_path: 
 
 def test_a_drill_waits_for_an_election_that_is_under_way_when_it_begins(tmp_path: Path) -> None:
     answers = iter((False, True))
-    watch: Any = SimpleNamespace(look=lambda: SimpleNamespace(served=next(answers)))
+    watch: Any = SimpleNamespace(observe=lambda: SimpleNamespace(served=next(answers)))
     cluster: Any = SimpleNamespace(nodes={})
     nothing: Any = None
     world = World(cluster, nothing, nothing, nothing, Clock(), 0, tmp_path)
