@@ -92,6 +92,7 @@ class Results:
 @click.option(
     "-at-once",
     "--at-once",
+    "concurrency",
     default=100,
     show_default=True,
     help="The number of writers and readers in the concurrent runs.",

@@ -139,7 +139,11 @@ def _caught_up(primary: Site, secondary: Site) -> bool:
 @click.option("--nodes", default=3, show_default=True, help="The number of nodes in each cluster.")
 @click.option("--failovers", default=5, show_default=True, help="The number of failovers, in alternating directions.")
 @click.option(
-    "--at-once", default=32, show_default=True, help="The number of concurrent writes while secrets are loaded."
+    "--at-once",
+    "concurrency",
+    default=32,
+    show_default=True,
+    help="The number of concurrent writes while secrets are loaded.",
 )
 @click.option("--json", "json_file", type=click.Path(path_type=Path), help="Save the results to this file.")
 def replication(secrets: int, nodes: int, failovers: int, concurrency: int, json_file: Path | None) -> None:

@@ -128,4 +128,5 @@ async def test_the_check_reads_every_record_once_and_yields_between_pages() -> N
                 turns += 1
                 await asyncio.sleep(readiness.REST_S / 2)
         assert checking.result().records == at_once.records > 10
+        assert at_once.undecryptable == 0
         assert turns >= at_once.records // 2
