@@ -74,7 +74,7 @@ class EffectGuard:
         assert call is not None, "a request without a cached decision has a call"
         decisions = []
         for effect in effects:
-            call.trail.note_effect(effect.effect.name, effect.full_path(route.mount_path))
+            call.trail.note_effect(effect.effect.name, _audited_path(route, effect.full_path(route.mount_path)))
             resolvable = effect.operation is operation  # approvals are configured per operation
             decision = await self._decide(routed, effect, own, settled=resolvable and call.settled is not None)
             is_denied = decision is not None and not (
@@ -94,7 +94,7 @@ class EffectGuard:
         route, request = routed.route, routed.request
         path = effect.full_path(route.mount_path)
         if audit and routed.call is not None and path != route.mount_path + route.path:
-            routed.call.trail.note_effect(effect.effect.name, path)
+            routed.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
         own = await self._policy.decide(routed.txn, routed.token, self._access(routed, route.path, request.operation))
         decision = await self._decide(routed, effect, own, settled=False)
         detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
@@ -164,6 +164,17 @@ class EffectGuard:
         place = NamespacePath(routed.scope, routed.route.mount_path + path)
         access = access_request(routed.request, place, routed.token, operation, now=self._runtime.now())
         return msgspec.structs.replace(access, data={})
+
+
+def _audited_path(route: Route, path: str) -> str:
+    """Return an effect's path for the audit log, with `*` for an entity or group name from the request's body.
+
+    The audit log hashes parameters, so it must not repeat such a name in plaintext.
+    """
+    folder, separator, name = path.partition("/name/")
+    if route.mount_path == "identity/" and separator and name not in route.fields.values():
+        return f"{folder}/name/*"
+    return path
 
 
 def _in_namespace(routed: RoutedRequest) -> RoutedRequest:

@@ -73,8 +73,9 @@ class TalliesMachine(RuleBasedStateMachine):
         if self.stored:
             del self.stored[data.draw(st.sampled_from(sorted(self.stored)))]
 
-    @rule(place=st.sampled_from([ALL, DB]))
-    def begin(self, target: QuotaTarget) -> None:
+    @rule(target_of_quota=st.sampled_from([ALL, DB]))
+    def begin(self, target_of_quota: QuotaTarget) -> None:
+        target = target_of_quota  # `target` is a reserved argument of `rule`
         if all(counting.place != target for counting in self.counting):
             self.counting.append(Counting(target, self.tallies.begin(target)))
 
