@@ -54,7 +54,7 @@ class Position:
 
 
 class Attempts:
-    """The attempts to establish a watch. When an established stream breaks, the retry deadline starts anew."""
+    """The attempts to establish a watch. When an established stream breaks, the retry deadline is reset."""
 
     def __init__(self, state: ClientState, position: Position, clock: Callable[[], float]) -> None:
         self._state = state

@@ -326,7 +326,7 @@ def describe_caller(
 
 
 class _Prehashed(dict[str, Any]):
-    """Stands in for response data that is already hashed for the audit log. "hashed" holds what the entry shows."""
+    """A placeholder for response data that is already hashed. Its "hashed" key holds the audit entry's value."""
 
 
 async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str]) -> Response:
