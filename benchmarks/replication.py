@@ -183,7 +183,8 @@ def _measure(
     second.shares = tuple(keys.shares)
     second.start()
     part = max(1000, secrets // 10)
-    _measure_writes(server, range(secrets - part), concurrency)
+    if secrets > part:
+        _measure_writes(server, range(secrets - part), concurrency)
     alone_rate, alone_cpu = _measure_writes(server, range(secrets - part, secrets), concurrency)
     yield "writes per second without a secondary", alone_rate
     yield "CPU µs per write without a secondary, all nodes of the primary", alone_cpu
