@@ -20,6 +20,7 @@ from holdfast.common.proxy import Proxy
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.azure.config import AzureConfig
+from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 
 # A throw-away cluster belongs to the chaos harness or to a drill. Only there may the node's user inspect its process
@@ -75,17 +76,30 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     ca_file: str
 
 
-class ApiConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The API listener.
+class ListenerConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """An additional client listener. Its certificate and key default to those in `api.tls`."""
 
+    tls_cert_file: str = ""
+    tls_key_file: str = ""
+
+
+class ApiConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The main client listener, which is always TCP, and any additional ones.
+
+    tls: required even with `tls_disable`, because the metrics port and the other listeners use it.
     advertise: the address that clients connect to; defaults to `bind`.
-    certificate_bind: an optional second listener. If set, only that listener requests client certificates.
+    certificate_bind: a second port with the same settings. If set, the main port requests no client certificates.
     """
 
-    bind: str
     tls: TlsFiles
     advertise: str = ""
     certificate_bind: str = ""
+    listeners: tuple[ListenerConfig, ...] = ()
+
+    @property
+    def url(self) -> str:
+        """The advertised address as a URL."""
+        return f"{'http' if self.tls_disable else 'https'}://{self.advertise}"
 
 
 class InitialMember(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -245,11 +259,33 @@ def outbound_proxy(config: NodeConfig) -> Proxy | None:
     return None if settings is None else Proxy(settings.url, settings.no_proxy)
 
 
+def client_listeners(config: NodeConfig) -> dict[str, ListenerConfig]:
+    """Return every client listener, with its certificate files filled in, by the field name of its address."""
+    api, replace = config.api, msgspec.structs.replace
+    main = ListenerConfig(**{field: getattr(api, field) for field in ListenerSettings.__struct_fields__})
+    listeners = {"api.bind": main}
+    if api.certificate_bind:
+        listeners["api.bind"] = replace(main, tls_disable_client_certs=not main.tls_require_and_verify_client_cert)
+        listeners["api.certificate_bind"] = replace(
+            main, bind=api.certificate_bind, tls_disable=False, tls_disable_client_certs=False
+        )
+    listeners |= {f"api.listeners[{index}].bind": listener for index, listener in enumerate(api.listeners)}
+    return {
+        field: listener
+        if listener.tls_cert_file
+        else replace(listener, tls_cert_file=api.tls.cert_file, tls_key_file=api.tls.key_file)
+        for field, listener in listeners.items()
+    }
+
+
 def binds(config: NodeConfig) -> dict[str, str]:
-    """Return the node's listen addresses by field name."""
+    """Return the node's TCP listen addresses by field name."""
     addresses = {"api.bind": config.api.bind, "cluster.bind": config.cluster.bind}
     if config.api.certificate_bind:
         addresses["api.certificate_bind"] = config.api.certificate_bind
+    for index, listener in enumerate(config.api.listeners):
+        if listener.socket_path is None:
+            addresses[f"api.listeners[{index}].bind"] = listener.bind
     if config.metrics is not None:
         addresses["metrics.bind"] = config.metrics.bind
     return addresses

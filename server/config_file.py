@@ -16,6 +16,7 @@ import yaml
 
 from holdfast.cluster.seal.providers import credentials as provider_credentials
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
+from holdfast.gateways.http import settings as listener_settings
 from holdfast.server import vault_config
 from holdfast.server.config import (
     CHECK_INTERVAL_S_MAX,
@@ -32,6 +33,7 @@ from holdfast.server.config import (
     NODE_ID_PATTERN,
     NODE_ID_RULE,
     ConfigError,
+    ListenerConfig,
     LogFormat,
     LogLevel,
     NodeConfig,
@@ -138,7 +140,11 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
     """Fill in derived defaults, resolve paths and validate constraints between fields."""
     folder = path.resolve().parent
     api = msgspec.structs.replace(
-        config.api, advertise=config.api.advertise or config.api.bind, tls=_absolute(config.api.tls, folder)
+        config.api,
+        advertise=config.api.advertise or config.api.bind,
+        tls=_absolute(config.api.tls, folder),
+        tls_client_ca_file=config.api.tls_client_ca_file and str(folder / config.api.tls_client_ca_file),
+        listeners=tuple(_resolve_listener_paths(listener, folder) for listener in config.api.listeners),
     )
     cluster = msgspec.structs.replace(
         config.cluster,
@@ -169,6 +175,26 @@ def _absolute(tls: TlsFiles, folder: Path) -> TlsFiles:
         return str(folder / name) if name else ""
 
     return TlsFiles(cert_file=place(tls.cert_file), key_file=place(tls.key_file), ca_file=place(tls.ca_file))
+
+
+def _resolve_listener_paths(listener: ListenerConfig, folder: Path) -> ListenerConfig:
+    files = ("tls_cert_file", "tls_key_file", "tls_client_ca_file")
+    paths = {field: str(folder / name) for field in files if (name := getattr(listener, field))}
+    if listener.socket_path:
+        paths["bind"] = f"{listener_settings.UNIX_PREFIX}{folder / listener.socket_path}"
+    return msgspec.structs.replace(listener, **paths)
+
+
+def _listener_problems(config: NodeConfig) -> list[tuple[str, str]]:
+    problems = [(f"api.{field}", problem) for field, problem in listener_settings.find_problems(config.api)]
+    if config.api.socket_path is not None:
+        problems.append(("api.bind", "must be host:port; add a Unix socket to api.listeners"))
+    for index, listener in enumerate(config.api.listeners):
+        where = f"api.listeners[{index}]"
+        problems += [(f"{where}.{field}", problem) for field, problem in listener_settings.find_problems(listener)]
+        if bool(listener.tls_cert_file) != bool(listener.tls_key_file):
+            problems.append((where, "set both tls_cert_file and tls_key_file, or neither to use those in api.tls"))
+    return problems
 
 
 def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
@@ -209,6 +235,7 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         problems.append(("raft.log_tail", f"must be from {LOG_TAIL_MIN} to {LOG_TAIL_MAX} entries"))
     if all(field != "seal.quorum_loss_grace" for field, _ in problems):
         problems += [("raft.election_timeout", problem) for problem in _election_timeout_problems(config)]
+    problems += _listener_problems(config)
     problems += _address_problems(config)
     return problems + _member_problems(config)
 

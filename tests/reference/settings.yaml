@@ -7,6 +7,51 @@ api.tls.key_file: The PEM private key of the client port.
 api.tls.ca_file: The PEM certificate of the CA that issued `api.tls.cert_file`.
 api.advertise: The `host:port` that clients are told to use. Defaults to `api.bind`.
 api.certificate_bind: A second client port, which is then the only one that requests [client certificates](../auth-methods/cert.md).
+api.tls_disable: Serve plain HTTP. Tokens and secrets then cross the network unencrypted.
+api.tls_optional: Accept both TLS and plain HTTP. Only development mode sets it; node.yaml cannot.
+api.tls_min_version: The lowest TLS version that clients may use.
+api.tls_max_version: The highest TLS version that clients may use.
+api.tls_cipher_suites: The TLS 1.2 cipher suites, by IANA name. Only ECDHE with AES-GCM or ChaCha20 is available.
+api.tls_disable_client_certs: Do not request client certificates.
+api.tls_require_and_verify_client_cert: Reject the handshake of a client without a certificate from a CA in `tls_client_ca_file`.
+api.tls_client_ca_file: The PEM certificates of the CAs for `tls_require_and_verify_client_cert`.
+api.x_forwarded_for_authorized_addrs: The addresses and CIDR networks of the load balancers whose `X-Forwarded-For` header is trusted.
+api.x_forwarded_for_hop_skips: How many addresses to skip from the end of `X-Forwarded-For`.
+api.x_forwarded_for_reject_not_authorized: Reject a request with `X-Forwarded-For` from any other address. If false, the header is ignored.
+api.x_forwarded_for_reject_not_present: Reject a request without `X-Forwarded-For`, or with too few addresses in it.
+api.proxy_protocol_behavior: Accept PROXY protocol headers from every address, only from the authorized addresses, or from those while rejecting all other connections.
+api.proxy_protocol_authorized_addrs: The addresses and CIDR networks of the load balancers whose PROXY header is trusted.
+api.max_request_size: The largest request body. It can only lower the [built-in limit](limits.md), and does not apply to snapshots.
+api.max_request_duration: The longest time that a request may take. It can only lower the built-in limit, and does not apply to streams.
+api.http_idle_timeout: Close a connection that has had no request for this long. By default, idle connections stay open.
+api.custom_response_headers: Extra response headers, by status (`default`, `4xx` or `404`) and then by name. Each has a list of values.
+api.socket_mode: The octal file mode of a Unix socket, in quotes. Defaults to `600`.
+api.socket_user: The owner of a Unix socket, by name or id.
+api.socket_group: The group of a Unix socket, by name or id.
+api.listeners[].bind: The `host:port` of an additional client listener, or `unix:PATH` for a Unix socket, which serves plain HTTP.
+api.listeners[].tls_cert_file: The listener's PEM certificate. Defaults to `api.tls.cert_file`.
+api.listeners[].tls_key_file: The listener's PEM private key. Defaults to `api.tls.key_file`.
+api.listeners[].tls_disable: Like `api.tls_disable`, for this listener.
+api.listeners[].tls_optional: Like `api.tls_optional`, for this listener.
+api.listeners[].tls_min_version: Like `api.tls_min_version`, for this listener.
+api.listeners[].tls_max_version: Like `api.tls_max_version`, for this listener.
+api.listeners[].tls_cipher_suites: Like `api.tls_cipher_suites`, for this listener.
+api.listeners[].tls_disable_client_certs: Like `api.tls_disable_client_certs`, for this listener.
+api.listeners[].tls_require_and_verify_client_cert: Like `api.tls_require_and_verify_client_cert`, for this listener.
+api.listeners[].tls_client_ca_file: Like `api.tls_client_ca_file`, for this listener.
+api.listeners[].x_forwarded_for_authorized_addrs: Like `api.x_forwarded_for_authorized_addrs`, for this listener.
+api.listeners[].x_forwarded_for_hop_skips: Like `api.x_forwarded_for_hop_skips`, for this listener.
+api.listeners[].x_forwarded_for_reject_not_authorized: Like `api.x_forwarded_for_reject_not_authorized`, for this listener.
+api.listeners[].x_forwarded_for_reject_not_present: Like `api.x_forwarded_for_reject_not_present`, for this listener.
+api.listeners[].proxy_protocol_behavior: Like `api.proxy_protocol_behavior`, for this listener.
+api.listeners[].proxy_protocol_authorized_addrs: Like `api.proxy_protocol_authorized_addrs`, for this listener.
+api.listeners[].max_request_size: Like `api.max_request_size`, for this listener.
+api.listeners[].max_request_duration: Like `api.max_request_duration`, for this listener.
+api.listeners[].http_idle_timeout: Like `api.http_idle_timeout`, for this listener.
+api.listeners[].custom_response_headers: Like `api.custom_response_headers`, for this listener.
+api.listeners[].socket_mode: Like `api.socket_mode`, for this listener.
+api.listeners[].socket_user: Like `api.socket_user`, for this listener.
+api.listeners[].socket_group: Like `api.socket_group`, for this listener.
 cluster.bind: The `host:port` on which the node listens for other nodes.
 cluster.tls.cert_file: The PEM certificate that identifies the node to other nodes.
 cluster.tls.key_file: The PEM private key of that certificate.
