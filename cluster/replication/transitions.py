@@ -90,7 +90,8 @@ class Transitions(Secondaries):
         else:
             others = tuple(entry for entry in replication_state.secondaries if entry.mode is not mode)
             invited = tuple(entry for entry in replication_state.invitations if entry.mode is not mode)
-            reduced = replace(replication_state, secondaries=others, invitations=invited, announce_to=())
+            unaware = tuple(entry.id for entry in others if entry.id in replication_state.announce_to)
+            reduced = replace(replication_state, secondaries=others, invitations=invited, announce_to=unaware)
             remaining, deletes = reduced if others or invited else replication_state.upstream, ()
         if remaining is None:
             await self._commit(Batch(deletes=(REPLICATION_STATE_KEY, *deletes)))

@@ -153,6 +153,19 @@ async def test_an_end_for_one_kind_of_secondaries_is_none_for_the_other() -> Non
 
 
 @virtual
+async def test_disabling_one_mode_does_not_stop_announcing_a_promotion_to_the_other() -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        a.world.cut = {frozenset("AB")}
+        transitions = (await b.leading()).transitions
+        await transitions.promote(force=False)
+        await transitions.invite("Rome", ttl_s=60, mode=Mode.PERFORMANCE)
+        await transitions.disable(Mode.PERFORMANCE)
+        a.world.cut = set()
+        await in_step(a, b)
+
+
+@virtual
 async def test_a_secondary_that_lacks_tokens_does_not_count_for_a_primary_that_is_to_have_one_with_everything() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a, mode=Mode.PERFORMANCE)
