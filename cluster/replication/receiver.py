@@ -310,12 +310,12 @@ class Receiver:
                     raise PrimaryError(primary.node, FailedPrecondition(_PRIMARY_LOST_WRITES))
                 if pulled.unknown:
                     _log.warning("replication_too_far_behind", index=bookmark.index, head=pulled.head)
-                    await self.commit((), pulled.at, replace(bookmark, digest=b""))
+                    await self._require_copy(bookmark, pulled.at)
                     return
                 if pulled.extent != bookmark.extent:
                     _log.info("replication_filter_changed")
                     if pulled.filter_change is None or not bookmark.whole:
-                        await self.commit((), pulled.at, replace(bookmark, digest=b""))
+                        await self._require_copy(bookmark, pulled.at)
                     else:
                         await self._apply_filter_change(primary, bookmark, pulled)
                     return
@@ -402,8 +402,18 @@ class Receiver:
             message="this cluster's records differ from its primary's: the differing ranges will be copied again",
         )
         self.progress.repaired += 1
-        await self.commit((), pulled.at, replace(bookmark, digest=b""))
+        await self._require_copy(bookmark, pulled.at)
         raise StateChanged
+
+    async def _require_copy(self, bookmark: Bookmark, position: wire.LogPosition) -> None:
+        """Record that the feed cannot continue from `bookmark`, so that the next step is a full copy.
+
+        The data is unchanged, so it does not take the revisions of the primary's `position`. If it did, a restore at
+        the primary would look like a restore of this cluster, which leaves no consistent state to roll back to.
+        """
+        state = self._raft.state
+        unchanged = replace(position, revision=state.last_revision, restored_at=state.restored_at)
+        await self.commit((), unchanged, replace(bookmark, digest=b""))
 
     # Shared by the copy and the feed
 

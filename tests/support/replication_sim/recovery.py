@@ -74,11 +74,17 @@ def _find_departed(cluster: Cluster) -> list[str]:
     return [entry.id for entry in cluster.replication_state.secondaries if cluster.serves and entry.id not in present]
 
 
+def _is_rejected(cluster: Cluster) -> bool:
+    """Return whether the status of a secondary asks for an operator. Its state is "copying" while it retries."""
+    progress = cluster.running_node()._replication.receiver.progress
+    return progress.state == "refused" or (progress.state == "copying" and "run update-primary" in progress.trouble)
+
+
 def _follows(cluster: Cluster, primary: Cluster) -> bool:
     """Return whether a cluster replicates from a primary, directly or through other clusters, and is not rejected."""
     for _ in range(4):
         upstream = cluster.upstream
-        if upstream is None or cluster.running_node()._replication.receiver.progress.state == "refused":
+        if upstream is None or _is_rejected(cluster):
             break
         entries = [one for one in upstream.replication_state.secondaries if one.id == cluster.following.secondary_id]
         if all(site.name != cluster.name for entry in entries for site in (entry.site, *entry.heirs)):

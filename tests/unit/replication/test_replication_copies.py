@@ -107,6 +107,27 @@ async def test_a_secondary_whose_primary_is_lost_in_the_middle_of_a_copy_goes_ba
 
 
 @virtual
+async def test_a_copy_after_a_restore_at_the_primary_is_rolled_back_by_a_promotion() -> None:
+    async with clusters("A", "B") as (a, b):
+        await a.fill(1500)
+        leader = await a.leader()
+        for part in range(3):
+            puts = tuple(Put(secret_key(f"{number}"), bytes(3000)) for number in range(part * 500, part * 500 + 500))
+            await leader.propose(Batch(puts=puts), timeout_s=10)
+        old = await a.snapshot()
+        await a.fill(1500)
+        await copy(b, a)
+        before = await b.total()
+        await a.restore(old)
+        await until(lambda: any(p.receiver.bookmark.copying for p in b.parts.values()), "a copy is in progress")
+        a.world.cut = {frozenset("AB")}
+        assert await b.total() != before
+        await (await b.leading()).transitions.promote(force=False)
+        assert await b.total() == before
+        assert await b.value("7") == bytes(100)
+
+
+@virtual
 async def test_a_write_that_going_back_undid_takes_effect_when_it_is_sent_again() -> None:
     """The primary is lost when the copy has ended and the feed has not come as far: its requests are undone, too."""
     async with clusters("A", "B") as (a, b):
