@@ -46,18 +46,18 @@ class Hsm:
         self._last_failure = ""
         """The reason for the last failure, or empty."""
 
-    async def generate(self, label: str, which: bytes, kind: str) -> bytes:
+    async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:
         """Generate a non-extractable key. Return its public key in DER, or empty bytes for a symmetric key."""
-        return await self._run(HsmRequest(operation="generate", label=label, id=which, type=kind), GENERATE_S)
+        return await self._run(HsmRequest(operation="generate", label=label, id=object_id, type=kind), GENERATE_S)
 
-    async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:
+    async def import_key(self, label: str, object_id: bytes, kind: str, private: bytes) -> None:
         """Import a key, as PKCS #8 in DER or raw symmetric bytes. It cannot be extracted afterwards."""
-        await self._run(HsmRequest(operation="import", label=label, id=which, type=kind, value=private), USE_S)
+        await self._run(HsmRequest(operation="import", label=label, id=object_id, type=kind, value=private), USE_S)
 
     async def use(
         self,
         label: str,
-        which: bytes,
+        object_id: bytes,
         kind: str,
         does: str,
         algorithm: str,
@@ -69,12 +69,12 @@ class Hsm:
         """Run a cryptographic operation. Raise InvalidArgument for invalid ciphertext or an unsupported algorithm."""
         fields = {"type": kind, "does": does, "algorithm": algorithm, "value": value, "iv": iv, "aad": aad}
         return await self._run(
-            msgspec.convert({"operation": "use", "label": label, "id": which, **fields}, HsmRequest), USE_S
+            msgspec.convert({"operation": "use", "label": label, "id": object_id, **fields}, HsmRequest), USE_S
         )
 
-    async def destroy(self, label: str, which: bytes = b"") -> None:
+    async def destroy(self, label: str, object_id: bytes = b"") -> None:
         """Destroy one object of a key, or all of them. Missing objects are ignored."""
-        await self._run(HsmRequest(operation="destroy", label=label, id=which), DESTROY_S)
+        await self._run(HsmRequest(operation="destroy", label=label, id=object_id), DESTROY_S)
 
     def open(self) -> None:
         """Accept requests again; the next one logs in."""

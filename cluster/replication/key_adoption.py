@@ -50,8 +50,9 @@ async def key_adoption_batch(
     keys = (shared_key, *key_wrapping.open_link(exported_keys, (shared_key,)))
     if key_id and seal.with_root_key(lambda root_key: key_wrapping.is_first_root_key(root_key, keys)):
         raise FailedPrecondition(
-            "this cluster was the first primary, so earlier secondaries know its root key, and it must not store the"
-            " primary's rotated keys: revoke it at the primary, empty its data folders, and enable it as a new cluster"
+            "this cluster was the first primary, and its former secondaries know its root key, so it must not store the"
+            " current primary's rotated keys: revoke this cluster at the current primary, empty its data folders,"
+            " initialize it, and enable it as a secondary"
         )
     if key_id:
         link = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, keys, key_id, random_bytes))

@@ -9,7 +9,7 @@ import msgspec
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.scope import scope_of_local
 from holdfast.core.mounts.table import find_mount_table
-from holdfast.core.tokens.lineage import load_valid_token
+from holdfast.core.tokens.validity import load_valid_token
 from holdfast.storage.transaction import Transaction
 
 

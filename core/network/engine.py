@@ -93,7 +93,10 @@ class NetworkEngine:
     def paths(self) -> Sequence[PathSpec]:
         paths = (
             PathSpec(
-                "", {Operation.READ: OperationSpec(_list, "List the network rules.")}, "The network rules.", sudo=True
+                "",
+                {Operation.READ: OperationSpec(_list, "List the network rules.")},
+                "Rules that limit which client addresses may access a path.",
+                sudo=True,
             ),
             PathSpec(
                 "report",

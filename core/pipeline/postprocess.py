@@ -35,7 +35,7 @@ from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Login, Response
 from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
-from holdfast.core.tokens.lineage import load_valid_token
+from holdfast.core.tokens.validity import load_valid_token
 from holdfast.core.wrapping import wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from holdfast.storage.transaction import Transaction
@@ -65,10 +65,10 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
     own_end, own_mount = (None, "") if admitted.known.hash else (holder.expires, holder.mount)
     ends = own_end
     if token:
-        lineage = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
-        if lineage is None:
+        valid_token = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
+        if valid_token is None:
             raise Unauthenticated("the token is no longer valid: log in again and send the new token")
-        ends = earlier(own_end, lineage.ends)
+        ends = earlier(own_end, valid_token.ends)
     name = base64.urlsafe_b64encode(ctx.random_bytes(REF_BYTES)).decode()
     entry = LeaseEntry(
         id=f"{ctx.scope.path}{route.mount_path}{route.path}/{name}",

@@ -15,7 +15,7 @@ from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.transit import certificates, effects, encryption, jose, keys, signing, versions
+from holdfast.engines.transit import certificates, effects, encryption, jose, keys, signing, version_handlers
 from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
@@ -156,7 +156,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "versions",
         {
             Operation.LIST: OperationSpec(
-                versions.list_keys, "List the keys, each with its latest version.", versions.LIST_KEYS
+                version_handlers.list_keys, "List the keys, each with its latest version.", version_handlers.LIST_KEYS
             )
         },
         "The keys with their attributes.",
@@ -165,10 +165,12 @@ _PATHS: tuple[PathSpec, ...] = (
         "versions/{name}/{version}",
         {
             Operation.READ: OperationSpec(
-                versions.read, "Read the attributes and the public key, without secret key material."
+                version_handlers.read, "Read the attributes and the public key, without secret key material."
             ),
             **_write_operation(
-                versions.update, "Update the version's attributes, such as its allowed operations.", versions.UPDATE
+                version_handlers.update,
+                "Update the version's attributes, such as its allowed operations.",
+                version_handlers.UPDATE,
             ),
         },
         "A key version with its attributes.",
@@ -176,7 +178,7 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "deleted",
-        {Operation.LIST: OperationSpec(recovery.list_deleted, "List the deleted keys.", versions.LIST_KEYS)},
+        {Operation.LIST: OperationSpec(recovery.list_deleted, "List the deleted keys.", version_handlers.LIST_KEYS)},
         "The deleted keys that can be recovered.",
     ),
     PathSpec(
@@ -239,17 +241,19 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
         PathSpec(
             "versions/{name}",
             {
-                Operation.LIST: OperationSpec(versions.versions, "List the key's versions.", versions.LIST_VERSIONS),
+                Operation.LIST: OperationSpec(
+                    version_handlers.versions, "List the key's versions.", version_handlers.LIST_VERSIONS
+                ),
                 **_write_operation(
-                    partial(versions.create, hsm),
+                    partial(version_handlers.create, hsm),
                     "Create or import a version. Creates the key if it does not exist.",
-                    versions.CREATE,
+                    version_handlers.CREATE,
                 ),
                 Operation.DELETE: OperationSpec(recovery.delete, "Soft-delete the key."),
             },
             "Versions of a key with their attributes.",
             captures=_NAME,
-            exists=versions.key_exists,
+            exists=version_handlers.key_exists,
         ),
         PathSpec(
             "keys/{name}/csr",

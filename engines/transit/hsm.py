@@ -17,9 +17,9 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     LEFTOVER,
     TAKEN_S,
     Hsm,
+    generate_hsm_key,
     label_of,
     mark_for_destruction,
-    public_of_new,
     require_hsm,
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
@@ -146,5 +146,5 @@ async def hmac(hsm: Hsm, key: Key, number: int, data: bytes, algorithm: str) -> 
     return await hsm.use(label_of(key.id), key.versions[number].hsm, key.type, "hmac", algorithm, data)
 
 
-async def _generate_version(hsm: Hsm, label: str, which: bytes, kind: KeyType, now: datetime) -> Version:
-    return Version(created=now, public=await public_of_new(hsm, label, which, kind.name), hsm=which)
+async def _generate_version(hsm: Hsm, label: str, object_id: bytes, kind: KeyType, now: datetime) -> Version:
+    return Version(created=now, public=await generate_hsm_key(hsm, label, object_id, kind.name), hsm=object_id)

@@ -12,7 +12,7 @@ from holdfast.gateways.azure.requests import AzureRequest
 from holdfast.gateways.azure.vault import AzureResponse, Handle
 from holdfast.gateways.common.bodies import is_large
 from holdfast.gateways.common.call import Call, request_of
-from holdfast.gateways.common.forms import parse_form
+from holdfast.gateways.common.forms import TooManyFields, parse_form
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 _ASSERTION = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
@@ -88,6 +88,8 @@ def _login(places: AzureConfig, body: bytes) -> tuple[str, dict[str, Any]]:
     try:
         body.decode()
         form = {name: value for name, value in parse_form(body, fields_max=100, errors="replace") if value}
+    except TooManyFields as error:
+        raise InvalidArgument(f"the body has {error}", field="body") from None
     except ValueError:
         raise InvalidArgument("the body must be a form in UTF-8", field="body") from None
     if form.get("grant_type") != "client_credentials":

@@ -13,7 +13,7 @@ import msgspec
 from holdfast.gateways.azure.config import VaultHost
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, timeout_of, token_of
-from holdfast.gateways.common.forms import parse_form, unquote
+from holdfast.gateways.common.forms import TooManyFields, parse_form, unquote
 from holdfast.gateways.common.validation import describe_validation_error
 from holdfast.proto.errors import InvalidArgument
 
@@ -85,6 +85,8 @@ def query_of(query: bytes) -> dict[str, str]:
     try:
         query.decode("ascii")
         fields = parse_form(query, fields_max=100)
+    except TooManyFields as error:
+        raise InvalidArgument(f"the query has {error}", field="query") from None
     except ValueError:
         raise InvalidArgument("the query cannot be parsed: percent-encode it as UTF-8", field="query") from None
     return {name.lower(): value for name, value in fields}

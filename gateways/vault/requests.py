@@ -15,7 +15,7 @@ from holdfast.common.json_codec import parse_object
 from holdfast.core.mounts.kv_aliases import translate_kv_alias
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import Call, consistency_of, mfa_of, request_id_of, timeout_of, token_of, wrap_ttl_of
-from holdfast.gateways.common.forms import parse_form, unquote
+from holdfast.gateways.common.forms import TooManyFields, parse_form, unquote
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 
 PREFIX = "/v1/"
@@ -204,6 +204,8 @@ def _query(query: bytes) -> dict[str, Any]:
     try:
         query.decode("ascii")
         pairs = parse_form(query, fields_max=_QUERY_PAIRS_MAX)
+    except TooManyFields as error:
+        raise InvalidArgument(f"the query has {error}", field="query") from None
     except ValueError:  # including UnicodeDecodeError
         raise InvalidArgument(
             "the query cannot be parsed: percent-encode names and values as UTF-8", field="query"

@@ -17,9 +17,9 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     LEFTOVER,
     TAKEN_S,
     Hsm,
+    generate_hsm_key,
     label_of,
     mark_for_destruction,
-    public_of_new,
     require_hsm,
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
@@ -69,19 +69,19 @@ async def create(
     """Create a version, or a pending CSR if an external CA signs. `managed` already has the new policy."""
     policy, reused = managed.policy, _reused_key_id(managed)
 
-    async def work(which: bytes) -> HsmKeyMaterial:
-        return await prepare_key(hsm, ctx, managed, reused or which, new=not reused)
+    async def work(object_id: bytes) -> HsmKeyMaterial:
+        return await prepare_key(hsm, ctx, managed, reused or object_id, new=not reused)
 
     async def finish(
-        view: StorageView, after: ManagedCertificate, which: bytes, made: HsmKeyMaterial
+        view: StorageView, after: ManagedCertificate, object_id: bytes, made: HsmKeyMaterial
     ) -> tuple[ManagedCertificate, dict[str, Any]]:
         tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
         attributes: dict[str, Any] = {"issuer": policy.issuer, "tags": tags, "enabled": enabled, "exportable": False}
         pending = Pending(status=COMPLETED, request=made.request, **attributes)
         if policy.issuer == UNKNOWN:
-            pending = msgspec.structs.replace(pending, status=IN_PROGRESS, hsm=reused or which)
+            pending = msgspec.structs.replace(pending, status=IN_PROGRESS, hsm=reused or object_id)
         else:
-            version = await issue_hsm_version(ctx, view, after, made, reused or which, tags)
+            version = await issue_hsm_version(ctx, view, after, made, reused or object_id, tags)
             after = after.with_version(msgspec.structs.replace(version, enabled=enabled))
         store.discard_pending_hsm_key(view, after)
         return msgspec.structs.replace(after, pending=pending), store.pending_to_response(ctx.fields["name"], pending)
@@ -101,16 +101,16 @@ async def import_version(
     """Import a PKCS #8 key into the HSM, and add its certificate as a new version."""
     label, retention = label_of(managed.id), await rules(view)
 
-    async def work(which: bytes) -> None:
-        await hsm.import_key(label, which, kind_of(version), private)
+    async def work(object_id: bytes) -> None:
+        await hsm.import_key(label, object_id, kind_of(version), private)
 
     async def finish(
         view: StorageView,  # noqa: ARG001
         after: ManagedCertificate,
-        which: bytes,
+        object_id: bytes,
         _: None,
     ) -> tuple[ManagedCertificate, dict[str, Any]]:
-        after = after.with_version(msgspec.structs.replace(version, exportable=False, hsm=which))
+        after = after.with_version(msgspec.structs.replace(version, exportable=False, hsm=object_id))
         return after, version_to_response(ctx.fields["name"], after, after.latest, retention)
 
     return _run_in_hsm(hsm, ctx, view, before, managed, work, finish)
@@ -181,19 +181,19 @@ async def renew_version(
 
 
 async def prepare_key(
-    hsm: Hsm, ctx: HandlerContext, managed: ManagedCertificate, which: bytes, *, new: bool
+    hsm: Hsm, ctx: HandlerContext, managed: ManagedCertificate, object_id: bytes, *, new: bool
 ) -> HsmKeyMaterial:
     """Sign a CSR, and a self-signed certificate if the policy requires it. Generate the key first if `new` is set."""
     policy, label = managed.policy, label_of(managed.id)
     kind = _kind(policy) if new else kind_of(managed.versions[managed.latest])
     if new:
-        public = await public_of_new(hsm, label, which, kind)
+        public = await generate_hsm_key(hsm, label, object_id, kind)
     else:
         public = keys.public_der(_certificate(managed.versions[managed.latest]).public_key())
     algorithm, hash_function = _ECDSA_ALGORITHMS.get(kind, ("RS256", hashlib.sha256))
 
     async def sign(data: bytes) -> bytes:
-        signature = await hsm.use(label, which, kind, "sign", algorithm, hash_function(data).digest())
+        signature = await hsm.use(label, object_id, kind, "sign", algorithm, hash_function(data).digest())
         return from_jws(signature) if kind in _ECDSA_ALGORITHMS else signature
 
     request = await remote_keys.signed(partial(build_policy_csr, policy, b""), public, sign)
@@ -209,7 +209,7 @@ async def issue_hsm_version(
     view: StorageView,
     managed: ManagedCertificate,
     made: HsmKeyMaterial,
-    which: bytes,
+    object_id: bytes,
     tags: dict[str, str],
 ) -> Version:
     """Return a new certificate version for an HSM key.
@@ -220,7 +220,7 @@ async def issue_hsm_version(
         version = version_of(ctx, made.certificate, (), tags)
     else:
         version = await sign_with_role(ctx, view, managed, made.public, tags)
-    return msgspec.structs.replace(version, exportable=False, hsm=which)
+    return msgspec.structs.replace(version, exportable=False, hsm=object_id)
 
 
 def kind_of(version: Version) -> str:

@@ -32,18 +32,18 @@ log = structlog.stdlib.get_logger(__name__)
 class Hsm(Protocol):
     """This node's HSM. Every method raises Unavailable if the HSM does not respond."""
 
-    async def generate(self, label: str, which: bytes, kind: str) -> bytes:
+    async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:
         """Generate a non-exportable key. Return its public key in DER, or b"" for a symmetric key."""
         ...
 
-    async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:
+    async def import_key(self, label: str, object_id: bytes, kind: str, private: bytes) -> None:
         """Import a key, as PKCS #8 in DER or raw symmetric bytes. It cannot be exported afterwards."""
         ...
 
     async def use(
         self,
         label: str,
-        which: bytes,
+        object_id: bytes,
         kind: str,
         does: str,
         algorithm: str,
@@ -55,7 +55,7 @@ class Hsm(Protocol):
         """Perform an operation with a key. `algorithm` is a JSON Web Algorithms name."""
         ...
 
-    async def destroy(self, label: str, which: bytes = b"") -> None:
+    async def destroy(self, label: str, object_id: bytes = b"") -> None:
         """Destroy one object of a key, or all of them. Missing objects are ignored."""
         ...
 
@@ -63,12 +63,12 @@ class Hsm(Protocol):
 class NoHsm:
     """The Hsm of a node that has none configured. Every method raises Unavailable."""
 
-    async def generate(self, label: str, which: bytes, kind: str) -> bytes:  # noqa: ARG002
+    async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:  # noqa: ARG002
         raise Unavailable(
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )
 
-    async def import_key(self, label: str, which: bytes, kind: str, private: bytes) -> None:  # noqa: ARG002
+    async def import_key(self, label: str, object_id: bytes, kind: str, private: bytes) -> None:  # noqa: ARG002
         raise Unavailable(
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )
@@ -78,7 +78,7 @@ class NoHsm:
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )
 
-    async def destroy(self, label: str, which: bytes = b"") -> None:  # noqa: ARG002
+    async def destroy(self, label: str, object_id: bytes = b"") -> None:  # noqa: ARG002
         raise Unavailable(
             "a deleted key is in a hardware security module (HSM), but this node has none: see `hsm` in node.yaml"
         )
@@ -103,9 +103,12 @@ def mark_for_destruction(view: StorageView, leftover: str, after: int = 0) -> No
     view.put(f"{LEFTOVER}/{leftover}", str(after).encode())
 
 
-async def public_of_new(hsm: Hsm, label: str, which: bytes, kind: str) -> bytes:
-    """Generate a key. Return its public key as SubjectPublicKeyInfo, or b"" for a symmetric key."""
-    der = await hsm.generate(label, which, kind)
+async def generate_hsm_key(hsm: Hsm, label: str, object_id: bytes, key_type: str) -> bytes:
+    """Generate a key in the HSM under a PKCS#11 label and object ID.
+
+    Return its public key as SubjectPublicKeyInfo, or b"" for a symmetric key.
+    """
+    der = await hsm.generate(label, object_id, key_type)
     if not der:
         return b""
     public = serialization.load_der_public_key(der)
@@ -118,9 +121,9 @@ async def destroy_leftover(hsm: Hsm, context: PeriodicContext, view: StorageView
         since = await view.get(f"{LEFTOVER}/{leftover}")
         if since is None or int(since) > context.now.timestamp():
             continue
-        label, _, which = leftover.partition(":")
+        label, _, object_id = leftover.partition(":")
         try:
-            await hsm.destroy(label, bytes.fromhex(which))
+            await hsm.destroy(label, bytes.fromhex(object_id))
         except HoldfastError as error:
             if isinstance(error, Fatal):
                 raise
