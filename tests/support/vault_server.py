@@ -40,6 +40,8 @@ def vault_server() -> Iterator[VaultServer]:
     (port,) = free_ports(1)
     with tempfile.TemporaryDirectory(prefix="holdfast-test-") as home:
         environment = {"HOME": home, "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
+        # Without credentials, the cloud SDKs in Vault would ask the machine's metadata service for some.
+        environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": f"{LOOPBACK}:{port}"}
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={LOOPBACK}:{port}", "-dev-no-store-token"]
         process = subprocess.Popen(
             [vault_command(), "server", *flags],

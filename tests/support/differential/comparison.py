@@ -1,0 +1,113 @@
+"""Compares Holdfast's response with Vault's. Pure.
+
+A second Vault is the control: a value on which the two Vaults disagree, such as an ID or a key, is compared by type.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+EMPTY_FOR_NULL = "empty for null"
+"""The pseudo-field of every difference in which Vault has null and Holdfast has an empty list or object."""
+
+_UNCOMPARED = ("request_id", "warnings")
+_TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
+_UNIX_TIME_MIN = 1_700_000_000
+_COUNTDOWN = re.compile(r"(.+\.)?(ttl|lease_duration|expires_in)")
+
+
+class Response(NamedTuple):
+    """body: parsed JSON, other content as text, or None."""
+
+    status: int
+    body: Any
+
+
+@dataclass(frozen=True)
+class Difference:
+    """field: a dotted path in the body, where * is a list item or a generated key; or "status" or "error"."""
+
+    field: str
+    detail: str
+
+
+def compare_responses(holdfast: Response, vault: Response, control: Response, phrase: str = "") -> list[Difference]:
+    """Return the differences. Of an error response, only the status and the given phrase are compared."""
+    if holdfast.status != vault.status:
+        return [
+            Difference(
+                "status", f"Vault {vault.status} {vault.body!s:.200}; Holdfast {holdfast.status} {holdfast.body!s:.300}"
+            )
+        ]
+    if vault.status >= 400 and (not isinstance(vault.body, dict) or "errors" in vault.body):
+        return [] if phrase in str(holdfast.body) else [Difference("error", f"{holdfast.body} lacks {phrase!r}")]
+    return list(dict.fromkeys(_compare(*(_comparable(response.body) for response in (holdfast, vault, control)), "")))
+
+
+def _comparable(body: Any) -> Any:
+    """Drop the request ID, the warnings, and the copy of `data` that sys/ responses have at the top level."""
+    if not isinstance(body, dict) or "request_id" not in body:
+        return body
+    envelope = "lease_id", "renewable", "lease_duration", "data", "wrap_info", "auth"
+    copied = (body.get("data") or {}).keys() - envelope
+    return {key: value for key, value in body.items() if key not in _UNCOMPARED and key not in copied}
+
+
+def _compare(ours: Any, theirs: Any, control: Any, field: str) -> Iterator[Difference]:
+    mismatch = Difference(field or "body", f"Vault {theirs!r:.200}; Holdfast {ours!r:.200}")
+    if theirs is None and ours in ([], {}):
+        yield Difference(EMPTY_FOR_NULL, field)
+    elif _json_type(ours) is not _json_type(theirs):
+        yield mismatch
+    elif isinstance(theirs, dict):
+        control = control if isinstance(control, dict) else theirs
+        stable = [key for key in theirs if key in control]
+        for key in stable:
+            child = f"{field}.{key}" if field else key
+            if key in ours:
+                yield from _compare(ours[key], theirs[key], control[key], child)
+            else:
+                yield Difference(child, f"Vault {theirs[key]!r:.200}; missing in Holdfast")
+        generated = [[value for key, value in side.items() if key not in stable] for side in (ours, theirs, control)]
+        yield from _compare_items(*generated, field)
+    elif isinstance(theirs, list):
+        items = list(_compare_items(ours, theirs, control if isinstance(control, list) else theirs, field))
+        if len(ours) != len(theirs) or any(item.field == f"{field}.*" for item in items):
+            yield mismatch
+        else:
+            yield from items
+    elif not _is_equivalent(ours, theirs, control, field):
+        yield mismatch
+
+
+def _compare_items(ours: list[Any], theirs: list[Any], control: list[Any], field: str) -> Iterator[Difference]:
+    """Compare each of Vault's items with the closest of Holdfast's: Go's maps give many lists a random order."""
+    field = f"{field}.*" if field else "*"
+    for item in theirs:
+        twin = min(control, key=lambda other: len(list(_compare(other, item, item, field))), default=item)
+        candidates = (list(_compare(own, item, twin, field)) for own in ours)
+        yield from min(candidates, key=_distance, default=[Difference(field, f"Vault {item!r:.200}; none in Holdfast")])
+
+
+def _distance(differences: list[Difference]) -> int:
+    return sum(difference.field != EMPTY_FOR_NULL for difference in differences)
+
+
+def _json_type(value: Any) -> type:
+    return int if type(value) is float else type(value)
+
+
+def _is_equivalent(ours: Any, theirs: Any, control: Any, field: str) -> bool:
+    """Return whether two scalars of one type are equal, apart from the clock and randomness."""
+    if ours == theirs:
+        return True
+    if isinstance(theirs, str):
+        if _TIMESTAMP.fullmatch(theirs):
+            return bool(_TIMESTAMP.fullmatch(ours))
+        return theirs != control and bool(ours)
+    if theirs >= _UNIX_TIME_MIN and re.search("time|expir|_at|date|exp$|iat$|nbf$", field):
+        return bool(ours >= _UNIX_TIME_MIN)
+    if _COUNTDOWN.fullmatch(field):
+        return bool(abs(ours - theirs) <= theirs / 10)
+    return bool(theirs != control)

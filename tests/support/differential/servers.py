@@ -1,0 +1,68 @@
+"""Starts the compared servers, and resets them between areas."""
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+import pytest
+import requests
+from support.differential.known import GENERAL, find_problems, load_known
+from support.differential.session import Server, Session
+from support.running import running_cluster
+from support.vault_server import TOKEN, vault_server
+
+_LISTED_RECORDS = (
+    "sys/quotas/rate-limit",
+    "sys/policies/acl",
+    "sys/policies/password",
+    "auth/token/roles",
+    "identity/mfa/login-enforcement",
+    "identity/group/id",
+    "identity/entity/id",
+)
+_BUILT_IN = {"sys/", "cubbyhole/", "identity/", "secret/", "token/", "default", "root"}
+
+
+@dataclass(frozen=True)
+class Servers:
+    """Holdfast, Vault, and a second Vault as the control. All areas share them."""
+
+    all: Sequence[Server]
+
+    @contextlib.contextmanager
+    def compare(self, area: str) -> Iterator[Session]:
+        """Yield a session, then fail unless its differences are exactly those listed for the area.
+
+        Afterwards the mounts, policies, entities and groups are removed, so stop a backend only after this ends.
+        """
+        session = Session(self.all)
+        try:
+            yield session
+        finally:
+            for server in self.all:
+                _reset(server)
+        inherited = [] if area == GENERAL else load_known(GENERAL)
+        if problems := [*session.mistakes, *find_problems(session.observed, load_known(area), inherited)]:
+            pytest.fail("\n".join(problems), pytrace=False)
+
+
+@contextlib.contextmanager
+def start_servers() -> Iterator[Servers]:
+    """Start the three servers on loopback."""
+    with contextlib.ExitStack() as stack:
+        vaults = [stack.enter_context(vault_server()) for _ in range(2)]
+        holdfast = stack.enter_context(running_cluster(1))
+        http = stack.enter_context(requests.Session())
+        http.trust_env, http.verify = False, str(holdfast.cluster.ca_file)
+        ours = Server(f"https://{holdfast.cluster.nodes[0].api_address}", holdfast.token, http)
+        yield Servers([ours, *(Server(vault.address, TOKEN, http) for vault in vaults)])
+
+
+def _reset(server: Server) -> None:
+    for folder in ("sys/audit", *_LISTED_RECORDS, "sys/auth", "sys/mounts"):
+        listed = folder in _LISTED_RECORDS
+        data = server.send("LIST" if listed else "GET", folder).body.get("data") or {}
+        for name in set(data.get("keys", ()) if listed else data) - _BUILT_IN:
+            path = f"{folder}/{name.rstrip('/')}"
+            response = server.send("DELETE", path)
+            assert response.status < 300, f"cannot delete {path} at {server.url}: {response}"
