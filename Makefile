@@ -24,7 +24,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
+.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -70,13 +70,20 @@ test: dev ## run the tests of check and the cluster tests; skips tests that need
 	  tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
 
 # The simulations use the CPU time that the tests leave idle. The installation tests take longest, so they start first.
-test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full disks, installs, more examples, 300 simulations
-	@nice -n 19 $(SIMULATE) 300 > $(VENV)/.simulations 2>&1 & simulations=$$!; \
-	$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder -m "slow or hypothesis" --hypothesis-profile=many \
-	  tests/installation tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit; status=$$?; \
-	wait $$simulations || status=1; grep -v ' left$$' $(VENV)/.simulations; exit $$status
+define beside_simulations
+nice -n 19 $(SIMULATE) $(1) > $(VENV)/.simulations 2>&1 & simulations=$$!; \
+$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder $(2) \
+  tests/installation tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit; status=$$?; \
+wait $$simulations || status=1; grep -v ' left$$' $(VENV)/.simulations; exit $$status
+endef
 
-test-all: test test-long ## run test and test-long
+test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full disks, installs, 100 simulations
+	@$(call beside_simulations,100,-m "slow and not exhaustive")
+
+test-exhaustive: dev ## run what CI omits: more property examples, 300 simulations, self-checks of the chaos and benchmark tools
+	@$(call beside_simulations,300,-m "exhaustive or hypothesis" --hypothesis-profile=many)
+
+test-all: test test-long test-exhaustive ## run test, test-long and test-exhaustive; do this before a release
 
 fuzz: dev ## fuzz every parser and encoder for crashes and for cost per byte (CASES=20000, SEED=1)
 	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)

@@ -1,5 +1,5 @@
-"""What holds for every test: none depends on how fast the machine is, or on who started the run; and one that is a
-coroutine runs in an event loop of its own."""
+"""Setup for all tests: no dependence on machine speed or on how the run was started, and a new event loop for each
+coroutine test."""
 
 import asyncio
 import gc

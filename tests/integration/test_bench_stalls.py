@@ -11,6 +11,7 @@ from holdfast.benchmarks.stalls import stalls
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_each_request_is_reported_with_its_status_and_stall() -> None:
     arguments = ["--nodes", "1", "--rounds", "1", "--only", "1 MiB of numbers", "--format", "json"]
     result = CliRunner().invoke(stalls, arguments, catch_exceptions=False)

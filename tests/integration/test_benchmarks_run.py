@@ -62,6 +62,7 @@ def test_requests_are_measured_and_reported_in_json() -> None:
     assert all(run["operations"] > 0 and run["failures"] == 0 for run in told["runs"])
 
 
+@pytest.mark.exhaustive
 def test_a_comparison_is_reported_in_json_and_as_a_table(tmp_path: Path) -> None:
     told_in = tmp_path / "told.json"
     table = bench(
@@ -83,6 +84,7 @@ def test_a_comparison_is_reported_in_json_and_as_a_table(tmp_path: Path) -> None
         assert done["operations"] == done["secrets"] == sum(count for _, count in done["latencies"]) > 0
 
 
+@pytest.mark.exhaustive
 def test_reads_are_measured_in_a_storm_of_logins() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)
@@ -90,6 +92,7 @@ def test_reads_are_measured_in_a_storm_of_logins() -> None:
     assert "| login-storm | holdfast |" in table
 
 
+@pytest.mark.exhaustive
 def test_vault_is_started_and_measured_beside(tmp_path: Path) -> None:
     search = f"{os.environ['PATH']}:{Path(vault_command()).parent}"
     few = ["--rounds=1", "--seconds=0.5", "--warm-up=0.1", "--in-flight=4", "--nodes=2"]
@@ -118,6 +121,7 @@ def test_every_fleet_workload_runs_on_both_servers(tmp_path: Path) -> None:
     assert [(server["elections"], server["anonymous_mib"] > 0) for server in run["servers"]] == [(0, True)] * 2
 
 
+@pytest.mark.exhaustive
 def test_counted_writes_really_happened_over_each_interface(tmp_path: Path) -> None:
     told_in = tmp_path / "told.json"
     with started_cluster(1) as cluster:

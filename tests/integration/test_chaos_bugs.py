@@ -20,7 +20,7 @@ from holdfast.chaos.nemesis.processes import kill
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
 
 
 def others_pause(world: World, node_id: str) -> list[str]:

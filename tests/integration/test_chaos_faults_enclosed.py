@@ -9,7 +9,7 @@ import pytest
 
 from holdfast.chaos.hosts import sandbox
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
 
 SCRIPT = """
 import os, sys, time

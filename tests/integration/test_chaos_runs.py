@@ -174,6 +174,7 @@ def test_nothing_is_left_when_the_harness_is_killed_with_sigkill(host: str, tmp_
 
 @NETWORK
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_run_that_is_terminated_heals_everything_and_has_failed(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "--seed", "5", "--out", str(tmp_path)]
     process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
@@ -216,6 +217,7 @@ def test_an_upgrade_from_nothing_is_not_run_and_one_from_the_same_installation_i
 
 @NETWORK
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_runs_beside_each_other_end_together_when_asked_and_say_what_they_were(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "brief", "pause-all", "--jobs", "2", "--seed", "5", "--out", str(tmp_path)]
     process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)

@@ -15,6 +15,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", 
 
 CHAOS = [sys.executable, "-m", "holdfast.chaos.cli"]
 SMOKE = [name for name in catalogue.names() if "smoke" in catalogue.load(name).tags]
+EVERY_CHANGE = ("brief", "self-check-ack-before-commit")
 
 
 def run(name: str, folder: Path) -> outcome.Outcome:
@@ -29,13 +30,16 @@ def test_this_machine_can_inject_every_fault_of_every_scenario() -> None:
     assert not any(reasons.values()), reasons
 
 
-@pytest.mark.parametrize("name", SMOKE)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in EVERY_CHANGE else pytest.mark.exhaustive) for name in SMOKE]
+)
 def test_smoke(name: str, tmp_path: Path) -> None:
     made = run(name, tmp_path)
     assert made.result is outcome.Result.PASS
     assert made.missed == []
 
 
+@pytest.mark.exhaustive
 def test_what_shows_a_bug_shows_nothing_where_there_is_none(tmp_path: Path) -> None:
     made = run("control-ack-before-commit", tmp_path)
     assert all(judgement.ok for judgement in made.judgements)

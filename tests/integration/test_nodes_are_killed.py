@@ -43,7 +43,7 @@ def trims(running: Running) -> int:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("kills", [3, pytest.param(20, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("kills", [3, pytest.param(20, marks=[pytest.mark.slow, pytest.mark.exhaustive])])
 def test_leader_is_killed_again_and_again_under_load(
     running: Running, capsys: pytest.CaptureFixture[str], kills: int
 ) -> None:

@@ -51,6 +51,7 @@ def hold(production: FakeNode, tmp_path: Path, *arguments: str, stdin: str = "")
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(production: FakeNode, tmp_path: Path) -> None:
     plain = " ".join(HOLDFAST)  # not the drill's own command, which refuses before it says anything
     script = f"""

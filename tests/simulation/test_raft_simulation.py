@@ -14,7 +14,7 @@ import structlog
 from support import sim_runs
 from support.raft_story import Story
 
-SEEDS = "12"  # `make test-long` runs the first 300
+SEEDS = "12"  # `make test-long` runs the first 100
 PARTS = 4
 
 

@@ -65,7 +65,9 @@ async def add_like(rig: LeaseRig, lease_id: str, count: int) -> None:
 MANY = int(os.environ.get("MANY_LEASES", "10000"))
 
 
-@pytest.mark.parametrize("count", [1000, pytest.param(MANY, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])])
+@pytest.mark.parametrize(
+    "count", [1000, pytest.param(MANY, marks=[pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.timeout(1200)])]
+)
 async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way_for_requests(
     count: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
