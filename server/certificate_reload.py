@@ -1,11 +1,12 @@
-"""Loads the node's TLS certificates at startup and reloads them on SIGHUP, without closing connections.
+"""Loads the node's TLS certificates at startup and reloads them on SIGHUP or when their files change.
 
-New connections to the API, peer and metrics ports use the reloaded certificates. The files are validated as at startup;
-if validation fails, the current certificates remain in use.
+No connection is closed. New connections to the API, peer and metrics ports use the reloaded certificates. The files are
+validated as at startup; if validation fails, the current certificates remain in use.
 """
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from pathlib import Path
@@ -19,13 +20,16 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
 from holdfast.server import preflight
-from holdfast.server.config import ConfigError, NodeConfig
+from holdfast.server.config import ConfigError, NodeConfig, client_listeners
 
 EXPIRY_WARNING = timedelta(days=30)
 """How long before a certificate expires the node starts to log warnings."""
 
 LOOK_S = 12 * 3600.0
 """The interval between checks of the node's TLS certificates for expiry, in seconds."""
+
+POLL_S = 60.0
+"""The interval between checks for replaced certificate files, in seconds. Kubernetes sends no signal for them."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -38,6 +42,7 @@ class Certificates(Collector):
         self._runtime = runtime
         self._followers: list[Callable[[], None]] = []
         self._expiry_s: dict[str, float] = {}
+        self._versions = self._file_versions()
         self._note()
 
     def on_reload(self, follow: Callable[[], None]) -> None:
@@ -46,6 +51,7 @@ class Certificates(Collector):
 
     def reload(self) -> None:
         """Reload the certificate files. On failure, log the reason and keep the current certificates."""
+        self._versions = self._file_versions()
         try:
             now = self._runtime.now()
             preflight.check_certificates(self._config, file=Path("node.yaml"), now=now)
@@ -56,6 +62,24 @@ class Certificates(Collector):
             return
         self._note()
         log.info("certificates_reloaded", not_after={port: int(end) for port, end in self._expiry_s.items()})
+
+    async def reload_if_changed(self) -> float:
+        """Reload if a certificate or key file changed since the last attempt. Return the time until the next check."""
+        if self._file_versions() != self._versions:
+            self.reload()
+        return POLL_S
+
+    def _file_versions(self) -> dict[str, tuple[int, int, int]]:
+        names = [self._config.cluster.tls.cert_file, self._config.cluster.tls.key_file]
+        names += [self._config.api.tls.cert_file, self._config.api.tls.key_file]
+        for listener in client_listeners(self._config).values():
+            names += [listener.tls_cert_file, listener.tls_key_file]
+        versions = {}
+        for name in filter(None, names):
+            with contextlib.suppress(OSError):  # `reload` reports a missing file
+                status = Path(name).stat()
+                versions[name] = (status.st_ino, status.st_size, status.st_mtime_ns)
+        return versions
 
     def _note(self) -> None:
         for port, tls in (("api", self._config.api.tls), ("cluster", self._config.cluster.tls)):

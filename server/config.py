@@ -110,11 +110,27 @@ class InitialMember(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     api_address: str
 
 
+NO_TLS_FILES = TlsFiles(cert_file="", key_file="", ca_file="")
+
+GENERATED_SECRET = "cluster-secret"  # noqa: S105
+"""The file in the data folder that holds the cluster secret if `cluster.secret_file` is not set."""
+
+
 class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The peer listener. `initial_members` is identical on all founding nodes and empty on nodes that join later."""
+    """The peer listener, and how the node authenticates to other nodes and finds them.
+
+    tls: the peer certificate. If omitted, `load` sets it to the files that the node writes (`peer_certificates.py`).
+    secret_file: the cluster secret. After `load`, it is set exactly if the node issues its own certificate.
+    initial_members: the founding members; identical on all of them.
+    retry_join: the cluster addresses at which a node without a cluster asks to be added (`join/automatic.py`).
+    join_ids: glob patterns of the node ids that this node, as the leader, adds on request. Set by `load`.
+    """
 
     bind: str
-    tls: TlsFiles
+    tls: TlsFiles = NO_TLS_FILES
+    secret_file: str = ""
+    retry_join: tuple[str, ...] = ()
+    join_ids: tuple[str, ...] | None = None
     advertise: str = ""
     initial_members: tuple[InitialMember, ...] = ()
 

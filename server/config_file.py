@@ -6,6 +6,7 @@ the file and the field.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Hashable
 from pathlib import Path
@@ -23,6 +24,7 @@ from holdfast.server.config import (
     CHECK_INTERVAL_S_MIN,
     ELECTION_TIMEOUT_S_MAX,
     ELECTION_TIMEOUT_S_MIN,
+    GENERATED_SECRET,
     GRACE_ELECTION_TIMEOUTS,
     GRACE_S_MAX,
     GRACE_S_MIN,
@@ -30,8 +32,10 @@ from holdfast.server.config import (
     LOG_TAIL_MIN,
     LONGEST_TTL_S_MAX,
     LONGEST_TTL_S_MIN,
+    NO_TLS_FILES,
     NODE_ID_PATTERN,
     NODE_ID_RULE,
+    ClusterConfig,
     ConfigError,
     ListenerConfig,
     LogFormat,
@@ -89,11 +93,23 @@ def parse(text: str, path: Path) -> NodeConfig:
         raise ConfigError(f"{path}: not valid YAML: {_yaml_problem(error)}") from error
     if not isinstance(document, dict):
         raise ConfigError(f"{path}: must be a mapping with node_id, data_dir, api and cluster")
+    _fill_from_environment(document)
     try:
         config = msgspec.convert(document, NodeConfig)
     except msgspec.ValidationError as error:
         raise ConfigError(f"{path}: {_validation_problem(str(error))}") from error
     return _complete(config, path)
+
+
+def _fill_from_environment(document: dict[str, Any]) -> None:
+    """Fill in the omitted settings that differ between nodes, so that one file can serve a whole cluster."""
+    for section, key, variable in (
+        (document, "node_id", "HOLDFAST_NODE_ID"),
+        (document.get("api"), "advertise", "HOLDFAST_API_ADVERTISE"),
+        (document.get("cluster"), "advertise", "HOLDFAST_CLUSTER_ADVERTISE"),
+    ):
+        if isinstance(section, dict) and (value := os.environ.get(variable)):
+            section.setdefault(key, value)
 
 
 class _StrictLoader(yaml.SafeLoader):
@@ -146,11 +162,7 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
         tls_client_ca_file=config.api.tls_client_ca_file and str(folder / config.api.tls_client_ca_file),
         listeners=tuple(_resolve_listener_paths(listener, folder) for listener in config.api.listeners),
     )
-    cluster = msgspec.structs.replace(
-        config.cluster,
-        advertise=config.cluster.advertise or config.cluster.bind,
-        tls=_absolute(config.cluster.tls, folder),
-    )
+    cluster = _complete_cluster(config.cluster, folder, folder / config.data_dir)
     providers = {
         name: provider_credentials.with_paths_from(entry, folder) for name, entry in config.seal.providers.items()
     }
@@ -166,6 +178,21 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
     for field, problem in _problems(config, complete):
         raise ConfigError(f"{path}: {field}: {problem}")
     return complete
+
+
+def _complete_cluster(cluster: ClusterConfig, folder: Path, data_dir: Path) -> ClusterConfig:
+    """Fill in the defaults of the `cluster` section, which depend on whether it names a certificate."""
+    secret_file = cluster.secret_file and str(folder / cluster.secret_file)
+    tls, join_ids = _absolute(cluster.tls, folder), cluster.join_ids
+    if cluster.tls is NO_TLS_FILES:
+        from_environment = os.environ.get("HOLDFAST_CLUSTER_SECRET_FILE")
+        secret_file = secret_file or str(Path(from_environment or data_dir / GENERATED_SECRET).absolute())
+        pem_file = str(data_dir / "peer.pem")
+        tls = TlsFiles(cert_file=pem_file, key_file=pem_file, ca_file=str(data_dir / "peer-ca.crt"))
+        join_ids = ("*",) if join_ids is None else join_ids
+    return msgspec.structs.replace(
+        cluster, advertise=cluster.advertise or cluster.bind, tls=tls, secret_file=secret_file, join_ids=join_ids or ()
+    )
 
 
 def _absolute(tls: TlsFiles, folder: Path) -> TlsFiles:
@@ -208,6 +235,8 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         problems.append(("data_dir", "must not be empty"))
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
         problems += [(f"{section}.tls.{name}", "must not be empty") for name, value in _items(tls) if not value]
+    if given.cluster.secret_file and given.cluster.tls is not NO_TLS_FILES:
+        problems.append(("cluster.secret_file", "cannot be combined with cluster.tls; remove one of the two"))
     problems += _seal_problems(config.seal)
     problems += snapshot_config.problems(config.snapshots)
     if config.hsm is not None:
@@ -286,6 +315,7 @@ def _address_problems(config: NodeConfig) -> list[tuple[str, str]]:
     problems: list[tuple[str, str]] = []
     listening = [*binds(config).items()]
     dialled = [("api.advertise", config.api.advertise), ("cluster.advertise", config.cluster.advertise)]
+    dialled += [(f"cluster.retry_join[{index}]", text) for index, text in enumerate(config.cluster.retry_join)]
     for index, member in enumerate(config.cluster.initial_members):
         where = f"cluster.initial_members[{index}]"
         dialled += [
@@ -325,6 +355,8 @@ def _member_problems(config: NodeConfig) -> list[tuple[str, str]]:
                 problems.append((where, f"'{value}' is given twice"))
             seen.add(value)
     own = next((m for m in members if m.node_id == config.node_id), None)
+    if own is None and config.cluster.retry_join:
+        return problems  # the node joins the founders
     if own is None:
         problems.append(
             (

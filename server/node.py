@@ -82,9 +82,11 @@ from holdfast.server.config import (
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
+from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.memory import overwrite_freed_memory_soon
+from holdfast.server.peer_certificates import PeerCertificate
 from holdfast.server.process import DataFolder
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
@@ -154,6 +156,9 @@ class Node:
                 cluster_name=config.cluster_name,
                 throwaway=config.chaos.throwaway,
             )
+            self._peer_certificate = (
+                PeerCertificate(config, now=self._runtime.now) if config.cluster.secret_file else None
+            )
             self._journal = RocksStore.open(self._data_dir / "journal")
             self._held.callback(self._journal.close)
             self._home = RocksHome.open(self._data_dir / "state")
@@ -176,6 +181,8 @@ class Node:
             judge=lambda peer, lineage: self._raft.judge(peer, lineage),
         )
         self._certificates.on_reload(self._network.reload_certificates)
+        if self._peer_certificate is not None:
+            self._peer_certificate.on_renewed = self._network.reload_certificates
 
     def _join_consensus(self) -> None:
         """Create the Raft log, its state machine and the seal."""
@@ -240,6 +247,9 @@ class Node:
         """Set up access to the root key: joining, sealing and unsealing."""
         config, runtime = self._config, self._runtime
         self._joining = Joining(config, consensus=self._consensus, barrier=self._barrier, runtime=runtime)
+        self._automatic_join = AutomaticJoin(
+            config, raft=self._raft, network=self._network, admitted=self._joining.admitted, event=self._auditing.event
+        )
         self._sealing = Sealing(
             config.seal,
             node_id=config.node_id,
@@ -300,12 +310,17 @@ class Node:
             loop("standstill", self._suspension.step),
             loop("disk", self._disk.step),
             loop("certificates", self._certificates.step),
+            loop("certificate files", self._certificates.reload_if_changed),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
             loop("feature level", self._feature_level.step),
             *self._upkeep.loops(loop),
         ]
         if self._schedule is not None:
             self._loops.append(loop("snapshots", self._schedule.step))
+        if self._peer_certificate is not None:
+            self._loops.append(loop("peer certificate", self._peer_certificate.step))
+        if self._config.cluster.retry_join:
+            self._loops.append(loop("join", self._automatic_join.step))
 
     def _serve_requests(self) -> None:
         """Create the request pipeline and the watches."""
@@ -372,6 +387,8 @@ class Node:
                 bootstrap=self._bootstrap,
                 health=self._health,
                 reminder=self._feature_level.reminder,
+                found_cluster=self._automatic_join.found_cluster,
+                join_problem=lambda: self._automatic_join.problem,
                 runtime=runtime,
             ).mounts(),
             *KeyPaths(

@@ -60,9 +60,17 @@ def create_ca(directory: Path, name: str, *, now: datetime | None = None) -> Iss
     files = _files(directory, "ca")
     start = _now(now)
     key = new_key()
+    builder = ca_builder(common_name, key, start, start + timedelta(days=CA_DAYS))
+    return _write(files, builder.sign(key, hashes.SHA256()), key)
+
+
+def ca_builder(
+    common_name: str, key: ec.EllipticCurvePrivateKey, start: datetime, end: datetime, *, serial_number: int = 0
+) -> x509.CertificateBuilder:
+    """Return the unsigned certificate of a cluster CA. The serial number is random by default."""
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
-    builder = (
-        _builder(subject, subject, key.public_key(), start, start + timedelta(days=CA_DAYS))
+    return (
+        _builder(subject, subject, key.public_key(), start, end, serial_number)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(
@@ -70,7 +78,6 @@ def create_ca(directory: Path, name: str, *, now: datetime | None = None) -> Iss
             critical=False,
         )
     )
-    return _write(files, builder.sign(key, hashes.SHA256()), key)
 
 
 def issue_node(
@@ -137,11 +144,7 @@ def renew_node(directory: Path, node_id: str, days: int = NODE_DAYS, *, now: dat
         days=days,
         now=_now(now),
     )
-    fresh = directory / f".{node_id}.crt.renewed"
-    fresh.unlink(missing_ok=True)
-    write_new(fresh, renewed.public_bytes(serialization.Encoding.PEM), mode=0o644)
-    fresh.replace(cert_file)
-    sync_folder(directory)
+    replace_file(cert_file, renewed.public_bytes(serialization.Encoding.PEM), mode=0o644)
     return IssuedFiles(cert_file, directory / f"{node_id}.key")
 
 
@@ -228,14 +231,19 @@ def _now(now: datetime | None) -> datetime:
 
 
 def _builder(
-    subject: x509.Name, issuer: x509.Name, public_key: ec.EllipticCurvePublicKey, start: datetime, end: datetime
+    subject: x509.Name,
+    issuer: x509.Name,
+    public_key: ec.EllipticCurvePublicKey,
+    start: datetime,
+    end: datetime,
+    serial_number: int = 0,
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(public_key)
-        .serial_number(x509.random_serial_number())
+        .serial_number(serial_number or x509.random_serial_number())
         .not_valid_before(start - BACKDATE)
         .not_valid_after(end)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
@@ -306,6 +314,18 @@ def _write(files: IssuedFiles, certificate: x509.Certificate, key: ec.EllipticCu
         files.key_file.unlink()  # a key without its certificate would block the next attempt
         raise
     return files
+
+
+def replace_file(path: Path, content: bytes, *, mode: int) -> None:
+    """Create or replace a file atomically and durably. Raises FailedPrecondition."""
+    fresh = path.with_name(f".{path.name}.renewed")
+    try:
+        fresh.unlink(missing_ok=True)
+        write_new(fresh, content, mode=mode)
+        fresh.replace(path)
+        sync_folder(path.parent)
+    except OSError as error:
+        raise FailedPrecondition(f"{path} cannot be written: {error.strerror}.") from None
 
 
 def write_new(path: Path, content: bytes, *, mode: int) -> None:

@@ -14,9 +14,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
-from holdfast.server import plugins
+from holdfast.server import peer_certificates, plugins
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles
 from holdfast.server.pki import issued_by
+from holdfast.server.private_files import readable_by_all
 
 
 def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
@@ -24,6 +25,8 @@ def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
     check_certificates(config, file=file, now=now)
     _check_data_dir(Path(config.data_dir), f"{file}: data_dir")
     try:
+        if config.cluster.secret_file:
+            peer_certificates.check_secret(config)
         plugins.load(config.plugins)
     except ConfigError as error:
         raise ConfigError(f"{file}: {error}") from error
@@ -32,6 +35,8 @@ def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
 def check_certificates(config: NodeConfig, *, file: Path, now: datetime) -> None:
     """Check the certificates and keys that `config` names. Raises ConfigError."""
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
+        if section == "cluster" and config.cluster.secret_file:
+            continue  # the node issues this certificate itself
         prefix = f"{file}: {section}.tls"
         certificate = _check_tls(tls, prefix, now)
         if section == "cluster":
@@ -57,7 +62,7 @@ def _check_tls(tls: TlsFiles, prefix: str, now: datetime) -> x509.Certificate:
     key_field = f"{prefix}.key_file"
     key_pem = _read(tls.key_file, key_field)
     mode = stat.S_IMODE(Path(tls.key_file).stat().st_mode)
-    if mode & 0o007:
+    if readable_by_all(Path(tls.key_file)):
         raise ConfigError(
             f"{key_field}: every user on this machine can access the key (mode {mode:04o}); chmod 0600 {tls.key_file}"
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import fcntl
 import gc
@@ -88,7 +89,10 @@ def on_hangup(reload: Callable[[], None]) -> Callable[[], None]:
 
 
 class DataFolder:
-    """A context manager that creates a node's data folder with mode 0700 and locks it exclusively."""
+    """A context manager that creates a node's data folder and locks it exclusively.
+
+    The folder gets mode 0700, unless it belongs to another user.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -98,7 +102,8 @@ class DataFolder:
     def __enter__(self) -> DataFolder:
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self.path.chmod(0o700)
+            with contextlib.suppress(PermissionError):  # as with Kubernetes' fsGroup; the files are still private
+                self.path.chmod(0o700)
             self._lock = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             self._held = DirectoryIdentity(self.path / "lock", self._lock)

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from holdfast.cluster.peer.backoff import Backoff
 from holdfast.cluster.peer.dialer import Dialer, DialFailed
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
-from holdfast.cluster.peer.session import Session
+from holdfast.cluster.peer.session import ANY_NODE, Session
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
@@ -109,6 +109,26 @@ class _Channel:
             else:
                 error = Unavailable(f"The session to node {session.peer} was lost before the call was sent.")
             waiting.answer.set_exception(error)
+
+
+async def call_once(
+    dialer: Dialer, address: str, name: str, payload: bytes, limits: PeerLimits, timeout_s: float
+) -> bytes:
+    """Make one call, on a JOIN session of its own, to whichever node listens at `address`. Raises like a `CallLink`.
+
+    The error has the detail `unreached` if no node with a certificate from the cluster CA responded.
+    """
+    channel = _Channel(limits)
+    try:
+        channel.opened(await dialer.dial(ANY_NODE, address, Kind.JOIN, channel))
+    except DialFailed as failure:
+        if failure.cause == "protocol":
+            raise Unavailable(f"The node at {address} is too old to support cluster.retry_join") from None
+        raise Unavailable(f"{address} cannot be reached: {failure}", details={"unreached": failure.cause}) from None
+    try:
+        return await channel.call(name, payload, asyncio.get_running_loop().time() + timeout_s)
+    finally:
+        channel.session.close("done")
 
 
 class CallLink:

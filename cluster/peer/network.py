@@ -15,7 +15,7 @@ from dataclasses import replace
 import structlog
 
 from holdfast.cluster.peer.backoff import Backoff
-from holdfast.cluster.peer.call_client import CallLink
+from holdfast.cluster.peer.call_client import CallLink, call_once
 from holdfast.cluster.peer.call_server import CallServer
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.dialer import Dialer, RaftLink, split_address
@@ -96,6 +96,7 @@ class PeerNetwork:
         self._inbox: RaftInbox | None = None
         self._calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log)
         self._remote_calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log)
+        self._join_calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log)
         self._authorities = ""
         self._incoming = Incoming(
             admits=self._admits,
@@ -159,6 +160,17 @@ class PeerNetwork:
             raise Unavailable(f"Node {node_id} is not among the peers of node {self._node_id}.")
         return await link.call(name, payload, timeout_s)
 
+    # Nodes that are not members yet
+
+    def serve_joining(self, name: str, handler: Handler) -> None:
+        """Register a handler for calls from any node with a certificate from the cluster CA, member or not."""
+        self._join_calls.serve(name, lambda caller, payload: handler(caller.rpartition("@")[0], payload))
+
+    async def call_to_join(self, address: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
+        """Call a `serve_joining` handler on whichever node listens at `address`, as `call_once` describes."""
+        dialer = self._dialer_of_any_lineage(self._current_contexts, self._limits)
+        return await call_once(dialer, address, name, payload, self._limits, timeout_s)
+
     # Other clusters
 
     def trust(self, authorities: str) -> None:
@@ -184,15 +196,16 @@ class PeerNetwork:
 
         Raises FailedPrecondition.
         """
-        contexts = remote_contexts(self._tls, authorities)
+        loaded = self._contexts, remote_contexts(self._tls, authorities)
+
+        def contexts() -> Contexts:
+            nonlocal loaded
+            if loaded[0] is not self._contexts:  # the client outlives a renewal of this node's certificate
+                loaded = self._contexts, remote_contexts(self._tls, authorities)
+            return loaded[1]
+
         limits = replace(self._limits, connect_timeout_s=REMOTE_CONNECT_S, handshake_timeout_s=REMOTE_CONNECT_S)
-        dialer = Dialer(
-            contexts=lambda: contexts,
-            judge=accept_any_lineage,
-            limits=limits,
-            counters=self._counters,
-            sessions=self._sessions,
-        )
+        dialer = self._dialer_of_any_lineage(contexts, limits)
         return RemoteCluster(
             {
                 node_id: self._make_call_link(node_id, address, dialer=dialer, kind=Kind.REMOTE)
@@ -224,7 +237,7 @@ class PeerNetwork:
             return
         self._lifecycle = _Lifecycle.STOPPED
         await self._listener.stop()
-        await asyncio.gather(self._calls.drain(), self._remote_calls.drain())
+        await asyncio.gather(self._calls.drain(), self._remote_calls.drain(), self._join_calls.drain())
         for _, task in self._raft_links.values():
             task.cancel()
         await asyncio.gather(*(link.close("stopping") for link in self._call_links.values()))
@@ -270,8 +283,13 @@ class PeerNetwork:
     def _current_contexts(self) -> Contexts:
         return self._contexts
 
+    def _dialer_of_any_lineage(self, contexts: Callable[[], Contexts], limits: PeerLimits) -> Dialer:
+        return Dialer(
+            contexts=contexts, judge=accept_any_lineage, limits=limits, counters=self._counters, sessions=self._sessions
+        )
+
     def _admits(self, node_id: str, kind: Kind) -> bool:
-        if kind is Kind.REMOTE:
+        if kind in (Kind.REMOTE, Kind.JOIN):
             return True  # its verified certificate is sufficient
         if node_id == self._node_id:
             return False
@@ -285,6 +303,8 @@ class PeerNetwork:
     def _handler_of(self, kind: Kind) -> SessionOwner | None:
         if kind is Kind.REMOTE:
             return self._remote_calls
+        if kind is Kind.JOIN:
+            return self._join_calls
         return self._calls if kind is Kind.CALL else self._inbox
 
     def _accepted_session(self, sequence: int) -> Session:

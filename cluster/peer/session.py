@@ -76,6 +76,12 @@ class Outbox:
 _CHUNK_BYTES = 256 * 1024  # passed to the transport at a time; more would only be buffered there
 
 
+ANY_NODE = ""
+"""In place of a dialled peer's id: accept every node with a certificate from the cluster CA."""
+
+JOIN_SESSIONS_MAX = 64
+"""The maximum number of concurrent JOIN sessions from one node."""
+
 OPENING_BYTES_MAX = 2048
 """The longest opening frame, in bytes."""
 
@@ -247,7 +253,9 @@ class Session(asyncio.Protocol):
         if self.kind is None or not self.peer:
             self.abort("protocol" if self.peer else "no_identity")
             return
-        if self._expect is not None and self._expect != (self.peer, self.kind):
+        if self.kind is Kind.JOIN and self._expect is None:  # the caller may reach this node at several addresses
+            self.peer += f"@{self.sequence % JOIN_SESSIONS_MAX}"
+        if self._expect not in (None, (self.peer, self.kind), (ANY_NODE, self.kind)):
             self.abort("wrong_identity", f"the certificate names {self.peer!r}")
             return
         self._decoder = FrameDecoder(limit=self.kind.frame_bytes_max)

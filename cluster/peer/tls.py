@@ -28,11 +28,15 @@ REMOTE_NAME = "remote.holdfast"
 
 
 class Kind(enum.Enum):
-    """The type of a session; the value is its ALPN protocol (RFC 7301). REMOTE carries calls from other clusters."""
+    """The type of a session; the value is its ALPN protocol (RFC 7301).
+
+    REMOTE carries calls from other clusters, and JOIN carries calls from nodes that ask to become members.
+    """
 
     RAFT = "holdfast-raft/1"
     CALL = "holdfast-call/1"
     REMOTE = "holdfast-remote/1"
+    JOIN = "holdfast-join/1"
 
     @property
     def server_name(self) -> str:
@@ -85,7 +89,7 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts
         )
     server = _context(ssl.PROTOCOL_TLS_SERVER, tls)
     server.num_tickets = 0  # a resumed session could outlive its certificate
-    members = (Kind.RAFT, Kind.CALL)
+    members = (Kind.RAFT, Kind.CALL, Kind.JOIN)
     server.set_alpn_protocols([kind.value for kind in members])
     remote = _context(ssl.PROTOCOL_TLS_SERVER, tls, authorities) if authorities else None
     if remote is not None:

@@ -104,9 +104,14 @@ class Journal(LogEntries, JournalInterface):
         self.configurations = ConfigurationHistory(Step())
         self._meta_changed = True
         if initial is not None and initial.members:
-            payload = membership.encode(initial)
-            self.append(follow(self._base, term=0, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload))
+            self.append_initial(initial)
         self.sync()
+
+    def append_initial(self, initial: Configuration) -> None:
+        """Append entry 1, which holds the founding members, to an empty log."""
+        assert self.last_index == 0, "the log is empty"
+        payload = membership.encode(initial)
+        self.append(follow(self._base, term=0, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload))
 
     def _load(self, stored: bytes) -> None:
         restart = self._store.get(_RESTART)

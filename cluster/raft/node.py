@@ -174,6 +174,10 @@ class RaftNode:
             return None
         return membership.initial(self._initial_members)
 
+    def found_cluster(self) -> bool:
+        """Make this node the only member of a new cluster. Return False if it has ever heard from a cluster."""
+        return self._running().found_cluster(membership.initial([self._member]))
+
     async def stop(self) -> None:
         """Stop participating and fail all waiters. The stores belong to the caller and stay open.
 

@@ -292,6 +292,17 @@ class Raft(Chassis):
             and leadership.holds_lease(self._clock())
         )
 
+    def found_cluster(self, initial: Configuration) -> bool:
+        """Start the log with this node as the only voter. Return False if the node has ever heard from a cluster."""
+        self._check_usable()
+        assert initial.voters == (self.node_id,), "other founders would need the same first entry"
+        if self.log.last_index or self.term or self.log.founded:
+            return False
+        self.log.append_initial(initial)
+        self.election_deadline_s = self._clock()
+        self._request_maintenance()
+        return True
+
     def set_eligible(self, *, eligible: bool) -> None:
         """Set whether this node can serve as the active node."""
         if eligible != self._announced_eligible:

@@ -137,6 +137,8 @@ class ActionRunner:
                 "this operation applies to the node that receives it: upgrade that node, then send the request to"
                 " it again"
             )
+        if action.without_cluster is not None and not self._consensus.status().peers:
+            await action.without_cluster()
         try:
             if action.on_leader and not self._consensus.leads():
                 return await self._forward(request)
@@ -371,5 +373,5 @@ def not_joined() -> Uninitialized:
     """Return the error for a node that has not joined a cluster. It must not suggest initializing a new one."""
     return Uninitialized(
         "this node has not joined a cluster yet: add it by running `holdfast operator raft join` against a"
-        " cluster member"
+        " cluster member. If the node has cluster.retry_join, `holdfast status` shows why it is still waiting"
     )

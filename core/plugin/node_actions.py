@@ -66,6 +66,7 @@ class Action:
     alias_of: the canonical path, if this path is an alias. A policy that denies that path also denies this one.
     must_arrive: returns whether a response must be sent even if its audit entry fails, because it holds data that
         exists nowhere else.
+    without_cluster: awaited first on a node that has no cluster, and so no leader. It may found a cluster.
     """
 
     run: Run
@@ -75,3 +76,4 @@ class Action:
     allowed_as: tuple[Operation, str] | None = None
     alias_of: str = ""
     must_arrive: Callable[[Response], bool] = _never
+    without_cluster: Callable[[], Awaitable[None]] | None = None

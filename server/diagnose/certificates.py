@@ -14,9 +14,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from cryptography.x509.oid import NameOID
 
 from holdfast.server.certificate_reload import EXPIRY_WARNING
-from holdfast.server.config import TlsFiles, parse_address
+from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, parse_address
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
+from holdfast.server.peer_certificates import check_secret
 from holdfast.server.pki import issued_by
+from holdfast.server.private_files import in_kubernetes_volume
 
 _RENEW = (
     "renew the certificate on the host with the CA key (holdfastd certs renew), install it, and send the node SIGHUP"
@@ -27,6 +29,9 @@ def check_certificates(context: Context) -> Iterator[Finding]:
     """Check the API and peer certificates. Shared files are checked twice, because the requirements differ."""
     config = context.config
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
+        if section == "cluster" and config.cluster.secret_file:
+            yield check_cluster_secret(config)
+            continue
         certificate = _load(tls.cert_file)
         if isinstance(certificate, str):
             yield failed(
@@ -42,6 +47,15 @@ def check_certificates(context: Context) -> Iterator[Finding]:
             yield check_coverage(certificate, config.api.advertise)
 
 
+def check_cluster_secret(config: NodeConfig) -> Finding:
+    """Check the secret from which the node issues its own peer certificate."""
+    try:
+        check_secret(config)
+    except ConfigError as error:
+        return failed("certificate.cluster", str(error), "correct cluster.secret_file")
+    return passed("certificate.cluster", f"the node issues and renews it, using {config.cluster.secret_file}")
+
+
 def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Finding:
     """Check that the private key is readable, is protected from other users and matches the certificate."""
     check, path = f"certificate.{section}.key", Path(tls.key_file)
@@ -55,6 +69,8 @@ def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Fin
     form = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     if key.public_key().public_bytes(*form) != certificate.public_key().public_bytes(*form):
         return failed(check, f"{path} is not the key of {tls.cert_file}", "configure a matching certificate and key")
+    if in_kubernetes_volume(path):
+        return passed(check, f"{path} matches the certificate, and is in a volume that only this pod sees")
     if mode & 0o007:
         return failed(check, f"every user on this machine can access {path} (mode {mode:04o})", f"chmod 0600 {path}")
     if mode & 0o070:

@@ -83,6 +83,9 @@ def check_port(field: str, bind: str, *, running: bool) -> Finding:
 def check_peers(context: Context) -> Iterator[Finding]:
     """Check that each peer's ports respond, present a trusted certificate and accept this node's certificate."""
     config, tls = context.config, context.config.cluster.tls
+    if config.cluster.secret_file and not Path(tls.cert_file).exists():
+        yield warned("peer.tls", "the node has not issued its peer certificate yet", "start the node, and check again")
+        return
     try:
         contexts = load_contexts(PeerTls(Path(tls.cert_file), Path(tls.key_file), Path(tls.ca_file)), config.node_id)
     except FailedPrecondition as error:

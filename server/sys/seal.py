@@ -36,19 +36,27 @@ CONTACT_LOST_S = 1.0
 
 
 def next_step(
-    status: SealStatus, *, part: str, on_quorum_return: str, unhealthy: Sequence[tuple[str, str]] = ()
+    status: SealStatus,
+    *,
+    part: str,
+    on_quorum_return: str,
+    unhealthy: Sequence[tuple[str, str]] = (),
+    join_problem: str = "",
 ) -> str:
     """Return the most urgent advice for the operator, or an empty string if no action is needed.
 
     part: the Raft role, "joining" or "removed".
     on_quorum_return: the value of `seal.on_quorum_return`.
     unhealthy: (name, health) of each auto-unseal provider whose last check failed.
+    join_problem: why the last attempt of `cluster.retry_join` failed.
     """
     if part == "removed":
         return (
             "This node was removed from the cluster. Stop it and delete its data folder; the machine can join"
             " again under a node id that was never used."
         )
+    if part == "joining" and join_problem:
+        return f"This node is waiting to join a cluster: {join_problem}."
     if part == "joining":
         return (
             "This node has not joined a cluster yet. At a member, run `holdfast operator raft join"
@@ -110,6 +118,8 @@ class SealPaths:
     seal_providers: returns the status of the auto-unseal providers on this node.
     on_quorum_return: the value of `seal.on_quorum_return`.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
+    found_cluster: called before initializing a node that has no cluster.
+    join_problem: returns why the node has not joined a cluster automatically; may be empty.
     """
 
     def __init__(
@@ -124,6 +134,8 @@ class SealPaths:
         bootstrap: Callable[[Transaction], Awaitable[str]],
         health: Callable[[], HealthReport],
         reminder: Callable[[], str],
+        found_cluster: Callable[[], Awaitable[None]] | None = None,
+        join_problem: Callable[[], str] = str,
         runtime: Runtime,
     ) -> None:
         self._version = version
@@ -135,6 +147,8 @@ class SealPaths:
         self._bootstrap = bootstrap
         self._health = health
         self._reminder = reminder
+        self._found_cluster = found_cluster
+        self._join_problem = join_problem
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -143,7 +157,11 @@ class SealPaths:
         init = {
             read: act(self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False),
             update: act(
-                self._init, "Initialize the cluster and return the key shares and the root token.", _INIT, guard=public
+                self._init,
+                "Initialize the cluster and return the key shares and the root token.",
+                _INIT,
+                guard=public,
+                without_cluster=self._found_cluster,
             ),
         }
         status = act(self._status, "Read this node's seal status.", guard=public, on_leader=False)
@@ -222,7 +240,13 @@ class SealPaths:
             for provider_status in providers
             if provider_status.health not in working
         ]
-        step = next_step(status, part=part, on_quorum_return=self._on_quorum_return, unhealthy=unhealthy)
+        step = next_step(
+            status,
+            part=part,
+            on_quorum_return=self._on_quorum_return,
+            unhealthy=unhealthy,
+            join_problem=self._join_problem(),
+        )
         return {
             "type": status.type,
             "initialized": status.initialized,

@@ -53,7 +53,10 @@ api.listeners[].socket_mode: Like `api.socket_mode`, for this listener.
 api.listeners[].socket_user: Like `api.socket_user`, for this listener.
 api.listeners[].socket_group: Like `api.socket_group`, for this listener.
 cluster.bind: The `host:port` on which the node listens for other nodes.
-cluster.tls.cert_file: The PEM certificate that identifies the node to other nodes.
+cluster.secret_file: A file with the [cluster secret](../operations/cluster-secret.md), from which the node issues and renews its own peer certificate. Used if `cluster.tls` is omitted. Defaults to `HOLDFAST_CLUSTER_SECRET_FILE`, or else to a secret that the node generates in `data_dir`.
+cluster.retry_join: The cluster addresses (`host:port`) at which a node without a cluster asks to be added. The list may include the node itself, and a name may resolve to several nodes.
+cluster.join_ids: Glob patterns of the node IDs that the leader adds on request. Defaults to every ID with a cluster secret, and to none with `cluster.tls`.
+cluster.tls.cert_file: The PEM certificate that identifies the node to other nodes. Omit `cluster.tls` to use a cluster secret instead.
 cluster.tls.key_file: The PEM private key of that certificate.
 cluster.tls.ca_file: The PEM certificate of the CA that issues the nodes' certificates.
 cluster.advertise: The `host:port` that other nodes connect to. Defaults to `cluster.bind`.

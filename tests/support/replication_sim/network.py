@@ -84,6 +84,9 @@ class Endpoint:
     def serve(self, name: str, handler: Handler) -> None:
         """Do nothing: no other member calls."""
 
+    def serve_joining(self, name: str, handler: Handler) -> None:
+        """Do nothing: no node joins."""
+
     async def start(self) -> None:
         """Do nothing: there is no socket."""
 

@@ -1,8 +1,10 @@
 """Calls of another cluster's nodes: who is trusted with them, and that they reach nothing else."""
 
 import asyncio
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 from support.peers import Certs, Node, eventually, node
@@ -10,6 +12,7 @@ from support.peers import Certs, Node, eventually, node
 from holdfast.cluster.peer.remote import RemoteCluster
 from holdfast.cluster.peer.tls import PeerTls, certificates, fingerprints
 from holdfast.proto.errors import FailedPrecondition, OutcomeUnknown, Unavailable, Unimplemented
+from holdfast.server.pki import renew_node
 
 
 async def echo(caller: str, payload: bytes) -> bytes:
@@ -104,3 +107,18 @@ async def test_what_people_write_beside_a_certificate_keeps_nobody_from_trusting
         assert await way.call("node-1", "outer", b"x", timeout_s=50)
     with pytest.raises(FailedPrecondition, match="no PEM certificate"):
         certificates(beside)
+
+
+async def test_a_client_of_another_cluster_dials_with_the_reloaded_certificate(certs: Certs, tmp_path: Path) -> None:
+    for name in ("ca.crt", "ca.key", "node-2.crt", "node-2.key"):
+        shutil.copy(certs.foreign / name, tmp_path)
+    foreign = PeerTls(tmp_path / "node-2.crt", tmp_path / "node-2.key", tmp_path / "ca.crt")
+    async with node(certs, "node-1") as here, node(certs, "node-2", tls=foreign) as there:
+        here.network.serve_remote("outer", echo)
+        here.network.trust(foreign.ca_file.read_text())
+        client = there.network.remote((certs.good / "ca.crt").read_text(), {"node-1": here.network.address})
+        renew_node(tmp_path, "node-2")
+        there.network.reload_certificates()
+        caller = await client.call("node-1", "outer", b"", timeout_s=50)
+        await client.close()
+    assert {caller.decode().split("@")[1]} == fingerprints(foreign.cert_file.read_text())

@@ -38,3 +38,23 @@ async def test_the_log_warns_of_a_certificate_before_it_ends_and_at_its_end(tmp_
         ("certificate_expired", "cluster"),
     ]
     assert "certs renew DIR node-1" in logs[0]["advice"]
+
+
+async def test_a_replaced_certificate_is_reloaded_without_a_signal(tmp_path: Path) -> None:
+    pki.create_ca(tmp_path, "test")
+    files = pki.issue_node(tmp_path, "node-1")
+    tls = TlsFiles(cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(tmp_path / "ca.crt"))
+    config = NodeConfig(
+        node_id="node-1",
+        data_dir=str(tmp_path),
+        api=ApiConfig(bind="127.0.0.1:1", tls=tls),
+        cluster=ClusterConfig(bind="127.0.0.1:2", tls=tls),
+    )
+    certificates, reloads = Certificates(config, runtime=Runtime()), []
+    certificates.on_reload(lambda: reloads.append(True))
+    await certificates.reload_if_changed()
+    assert not reloads
+    pki.renew_node(tmp_path, "node-1")
+    for _ in range(2):
+        await certificates.reload_if_changed()
+        assert len(reloads) == 1

@@ -2,6 +2,8 @@
 
 import datetime
 import os
+import shutil
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -198,10 +200,22 @@ def test_a_file_that_is_no_certificate_is_named(node_files: Path) -> None:
 
 
 def test_a_key_that_anyone_can_read_is_refused(node_files: Path) -> None:
-    (node_files / "certs" / "node-1.key").chmod(0o644)
-    with pytest.raises(
-        ConfigError, match=r"api\.tls\.key_file: every user on this machine can access the key \(mode 0644\)"
-    ):
+    key = node_files / "certs" / "node-1.key"
+    key.chmod(0o644)
+    preflight(node_files)  # the folder keeps other users out
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        volume = Path(name)
+        version = volume / "..2026_01_01"
+        version.mkdir()
+        for folder in (volume, version):
+            folder.chmod(0o755)
+        shutil.move(key, version / "tls.key")
+        key.symlink_to(version / "tls.key")
+        with pytest.raises(
+            ConfigError, match=r"api\.tls\.key_file: every user on this machine can access the key \(mode 0644\)"
+        ):
+            preflight(node_files)
+        (volume / "..data").symlink_to(version.name)  # now it is laid out as a Kubernetes Secret volume
         preflight(node_files)
 
 

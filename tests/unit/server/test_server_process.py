@@ -1,7 +1,11 @@
 """What strangers' connections can take of a node's open files."""
 
+import os
 import subprocess
 import sys
+from pathlib import Path
+
+from support.prerequisites import require
 
 LOWERED = """
 import resource
@@ -26,3 +30,13 @@ def test_only_the_process_of_a_throw_away_node_may_be_looked_into() -> None:
     for given, dumpable in (("", "0"), ("inspectable=True", "1")):
         done = subprocess.run([sys.executable, "-c", script.format(given)], capture_output=True, text=True, check=True)
         assert done.stdout.strip() == dumpable  # PR_GET_DUMPABLE
+
+
+def test_a_data_folder_of_another_owner_is_used_if_it_is_writable(tmp_path: Path) -> None:
+    setpriv, _ = require("setpriv"), require("root")
+    os.chown(tmp_path, 65534, os.getgid())
+    tmp_path.chmod(0o2775)  # as Kubernetes' fsGroup leaves a volume
+    script = "import sys, pathlib\nfrom holdfast.server.process import DataFolder\n"
+    script += "DataFolder(pathlib.Path(sys.argv[1])).__enter__()"
+    subprocess.run([setpriv, "--bounding-set=-all", sys.executable, "-c", script, tmp_path], check=True)
+    assert (tmp_path / "lock").stat().st_mode & 0o777 == 0o600
