@@ -6,6 +6,8 @@ a power failure. A partial write is truncated, so the file always ends with a co
 
 With `file_path=stdout` the lines go to the node's standard output, for container log collectors, and each start begins
 a new hash chain. The node's own log goes to standard error.
+
+Worker process N writes its own file beside the node's: `audit.worker-N.log` for `audit.log`.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain
+from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -73,6 +75,10 @@ class FileDevice:
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options, node_id)
+        if chain.worker:
+            if settings.to_stdout:  # long lines from several processes would be interleaved
+                raise SingleWriter
+            settings.path = settings.path.with_stem(f"{settings.path.stem}.worker-{chain.worker}")
         sink = (_StdoutSink if settings.to_stdout else _FileSink)(settings, chain)
         opening = asyncio.get_running_loop().run_in_executor(None, sink.open)
         try:
@@ -319,7 +325,7 @@ class _FileSink:
             size = _whole_lines(descriptor, status.st_size)
             if size < status.st_size:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
-            if go_on:
+            if go_on and not self._chain.worker:  # each worker process starts a named chain
                 self._resume_after(descriptor, size)
         except BaseException:
             os.close(descriptor)

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.cluster.alarms import Alarms
-from holdfast.cluster.raft.consensus import Consensus, Role
+from holdfast.cluster.raft.consensus import Consensus, Outcome, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
 from holdfast.core import audit, tokens
@@ -47,8 +47,8 @@ from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.matching import find_problem
 from holdfast.core.pipeline import idempotency, request_data
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Call, Forwarder, Limits
-from holdfast.core.pipeline.committer import Committer
+from holdfast.core.pipeline.call import Admitted, Call, Forwarder, HandOver, Limits, MainProcess
+from holdfast.core.pipeline.committer import REJECTED, Committer
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.deferral import Deferral
@@ -94,6 +94,7 @@ from holdfast.proto.errors import (
     Unavailable,
 )
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch
 from holdfast.storage.cache import BUDGET_BYTES, RecordCache
 from holdfast.storage.transaction import Transaction
 
@@ -129,6 +130,7 @@ class Core:
     waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
     longest_ttl_s: the system's maximum TTL.
     cache_bytes: the memory budget of the cache.
+    main: given in a worker process (server/workers/DESIGN.md), to serve what needs the state of the whole node.
     """
 
     def __init__(
@@ -153,7 +155,9 @@ class Core:
         waited_s: Callable[[], float] = lambda: 0.0,
         longest_ttl_s: int = LONGEST_TTL_S,
         cache_bytes: int = BUDGET_BYTES,
+        main: MainProcess | None = None,
     ) -> None:
+        self._main = main
         self._node_id = node_id
         self._waited_s = waited_s
         self._consensus = consensus
@@ -189,11 +193,20 @@ class Core:
             longest_ttl_s=longest_ttl_s,
         )
         self._admission = Admission(
-            node_id, router, policy or policies, batch=batch, contexts=contexts, network=network, runtime=runtime
+            node_id,
+            router,
+            policy or policies,
+            batch=batch,
+            contexts=contexts,
+            network=network,
+            runtime=runtime,
+            main=main,
         )
         self._cache = RecordCache(budget_bytes=cache_bytes)
         consensus.subscribe(self._cache.applied)
-        self._committer = Committer(consensus, gate=self._gate, cache=self._cache, runtime=runtime, limits=self._limits)
+        self._committer = Committer(
+            consensus, gate=self._gate, cache=self._cache, runtime=runtime, limits=self._limits, main=main
+        )
         self.inspector = Inspector(self._admission, self._committer, self._accept)
         self._coalescer = ReadCoalescer(
             self._new_batch,
@@ -213,6 +226,7 @@ class Core:
             limits=self._limits,
             check_disk_space=check_disk_space,
             deferral=Deferral(engines, self._gate),
+            in_worker=main is not None,
         )
         self._actions = ActionRunner(
             node_id,
@@ -238,6 +252,8 @@ class Core:
         """Called with the age of a retry in milliseconds. Raises if the outcome of the first attempt may have been
         lost. None if outcomes are always known.
         """
+        self.on_forget: Callable[[], None] = lambda: None
+        """Called when the caches are cleared, so that worker processes clear theirs."""
         self._rate_limiter = rate_limiter
         self._lease_quotas = lease_quotas
         self._in_flight = 0
@@ -324,6 +340,16 @@ class Core:
         if not status.ready:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self._audited(call, self._writes.commit(call))
+
+    async def commit_for_worker(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
+        """Propose a batch that a worker process evaluated. Raises Sealed and the errors of `Consensus.propose`.
+
+        The outcome is also a conflict if this process must evaluate the request itself, as on a follower.
+        """
+        self._gate()
+        if self.refuse is not None:
+            return REJECTED
+        return await self._writes.commit_for_worker(batch, lock_key, timeout_s)
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
         """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`).
@@ -422,6 +448,7 @@ class Core:
         self._actions.forget()
         self._lease_quotas.forget()
         self._writes.forget()
+        self.on_forget()
 
     def stop_serving(self, refuse: Callable[[], None] | None, check_tokens: Callable[[], None] | None) -> None:
         """Make this node reject requests, as on a disaster recovery secondary.
@@ -502,7 +529,7 @@ class Core:
         The reads that miss are evaluated individually later.
         """
         if await batch.begin_iteration(self._rate_limiter):
-            with contextlib.suppress(TimeoutError):
+            with contextlib.suppress(TimeoutError, HandOver):
                 await deadline.within(response(indexes), self._consensus.overdue, self._alarms)
 
     async def _read_uncached(self, index: int, deadline: Deadline, batch: ReadBatch) -> Response | HoldfastError:
@@ -522,6 +549,8 @@ class Core:
             except _MustWrite:
                 call.begun = None  # do not reuse the read's transaction
                 return add_lenient_fields(call, await self._write(call))
+            except HandOver:
+                return await self._hand_over(call, call.request)
             except (AuditFailed, NotLeader):
                 raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:
@@ -577,8 +606,18 @@ class Core:
         """Commit a write on the leader. If the write approved a pending node operation, run it afterwards."""
         if (begun := self._actions.begun(call.request)) is not None:
             return await self._audited(call, self._actions.repeated(call, begun))
-        response = await (self._retries.write(call) if self._needs_own_id(call.request) else self._on_leader(call))
+        request = call.request  # without the id that this process may generate
+        try:
+            response = await (self._retries.write(call) if self._needs_own_id(request) else self._on_leader(call))
+        except HandOver:
+            return await self._hand_over(call, request)
         return await self._actions.resume(call.request, response) if response.granted else response
+
+    async def _hand_over(self, call: Call, request: Request) -> Response:
+        """Have the main process serve a request that this worker process has accepted and counted."""
+        assert self._main is not None, "only a worker process hands a request over"
+        timeout_s = call.deadline.remaining_s()
+        return await self._main.handle(msgspec.structs.replace(request, timeout_s=timeout_s, counted=True))
 
     def _needs_own_id(self, request: Request) -> bool:
         """Return whether this node generates a request id for a write that has none, so that it can retry the write.
@@ -603,10 +642,10 @@ class Core:
         assert recorder is not None, "a write is retried only under a request id"
         recorded = await self._consensus.duplicate_of(recorder.key)
         if recorded is None:
-            return await self._on_leader(call)
+            return await (self._on_leader(call) if self._main is None else self._hand_over(call, call.request))
 
         async def replay() -> Response:
-            with contextlib.suppress(Unauthenticated, PermissionDenied, NamespaceLocked):
+            with contextlib.suppress(Unauthenticated, PermissionDenied, NamespaceLocked, HandOver):
                 await self._committer.current(call, self._admission.identify)  # for the audit entries
             call.committed = True
             return await recorder.open(recorded)
@@ -620,6 +659,10 @@ class Core:
         """Commit locally or forward to the leader. Retry until the deadline as long as nothing was appended."""
         if call.request.as_stored:  # the response may be stored or forwarded
             call.request = msgspec.structs.replace(call.request, as_stored=False)
+        if self._main is not None:
+            if not self._main.accepts_batches:
+                raise HandOver
+            return await self._audited(call, self._writes.commit(call))
         clock = asyncio.get_running_loop().time
         handed_over_at = clock() + self._limits.hand_over_s
         for attempt in itertools.count():
@@ -701,7 +744,7 @@ class Core:
     async def _apply_rate_limit(self, call: Call) -> None:
         """Apply rate limits, on the node that received the request from the client. Raises Overloaded."""
         txn = call.begun = self._committer.transaction()
-        if self._rate_limiter is None or call.request.forwarded_by:
+        if self._rate_limiter is None or call.request.forwarded_by or call.request.counted:
             return
         refused = await self._rate_limiter.admit(call.request, txn)
         if refused is None:

@@ -83,6 +83,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     authenticate_only: only verify the token, on this node. A gateway sends this, without data, before it parses a large
         body.
     node_retries: this node retries the write across a leader change, and generates a request id if there is none.
+    counted: a worker process of this node has already applied the rate limits.
     forwarded_by: the id of the node that forwarded the request; empty on the first node. A request is forwarded at most
         once.
     """
@@ -107,6 +108,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     prepared: PreparedData | None = None
     authenticate_only: bool = False
     node_retries: bool = False
+    counted: bool = False
     forwarded_by: str = ""
 
     def __repr__(self) -> str:

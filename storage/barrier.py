@@ -72,6 +72,10 @@ class Barrier:
         """The number of values that this barrier has encrypted under the active term, for rotation by count."""
         return self._encryptions
 
+    def count_encryptions(self, count: int) -> None:
+        """Add the encryptions that a worker process made with a copy of the keyring."""
+        self._encryptions += count
+
     @property
     def fence(self) -> Precondition | None:
         """The keyring's revision as a precondition. Every batch carries it, so a write under a replaced keyring

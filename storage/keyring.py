@@ -1,4 +1,4 @@
-"""The keyring: one AES-256 data key per key term, the name key and the request key. It is only stored or sent wrapped.
+"""The keyring: one AES-256 data key per key term, the name key and the request key. It is only stored wrapped.
 
 The active term encrypts new values, and older terms still decrypt old ones. The name key is never rotated, because it
 determines each record's storage key. The request key hides request ids. `installed_ms` records when each term was
@@ -210,6 +210,19 @@ class Keyring:
             if keyring.succeeds(earlier):
                 keyring._retain(earlier)  # noqa: SLF001 - an instance of this class
             earlier.close()
+        return keyring
+
+    def export_data_keys(self) -> bytes:
+        """Return the keys that encrypt records, in plaintext, for a worker process. No wrapping key is included."""
+        retained = {term: list(keys) for term, keys in self._retained.items()}
+        return msgspec.msgpack.encode((self._open().encode(), retained))
+
+    @classmethod
+    def from_data_keys(cls, exported: bytes) -> Keyring:
+        """Return a keyring with the keys from `export_data_keys`. It must not be wrapped or stored."""
+        encoded, retained = msgspec.msgpack.decode(exported, type=tuple[bytes, dict[int, list[bytes]]])
+        keyring = cls(msgspec.msgpack.decode(encoded, type=_Keys))
+        keyring._retained = {term: {key: AESGCM(key) for key in keys} for term, keys in retained.items()}
         return keyring
 
     def _retain(self, earlier: Keyring) -> None:

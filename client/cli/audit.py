@@ -120,11 +120,13 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
     Pass rotated files together, oldest first. Each line contains the hash of the previous line, and the cluster
     verifies the MAC of the last line, which authenticates the whole chain. Lines truncated from the end and files
     omitted before the first one cannot be detected. Lines from the syslog, socket and http devices carry a chain ID; a
-    new chain starts each time a node opens the device.
+    new chain starts each time a node opens the device. If the node has worker processes, pass their files too: a
+    missing or truncated worker's chain is an error.
 
     \b
     Examples:
       holdfast audit verify /var/log/holdfast/audit.log.00000001 /var/log/holdfast/audit.log
+      holdfast audit verify /var/log/holdfast/audit.log /var/log/holdfast/audit.worker-*.log
       holdfast audit verify -mixed /var/log/auth.log
       holdfast audit verify -offline audit.log
     """
@@ -177,6 +179,8 @@ def _format_result(chain: Chains, *, offline: bool) -> str:
         text += f"\n  {name}: {seen.first} to {seen.last}"
         if seen.first != 1:
             text += f"; 1 to {seen.first - 1} are not in these files"
+        if name in chain.worker_chains and chain.worker_chains[name] is None:
+            text += "; its length is not recorded, because the worker is running or was killed"
     if chain.named:
         text += "\n"
     if offline:

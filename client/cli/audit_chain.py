@@ -2,6 +2,7 @@
 
 A file written by a node is one unnamed chain: its lines have no chain ID. Lines sent over the network carry a chain ID.
 They may have a syslog prefix, be interleaved with other nodes' lines, be duplicated, and arrive slightly out of order.
+Each worker process writes a named chain, whose start and end are events in the node's chain.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
 
@@ -23,6 +24,7 @@ DISORDER_MAX = 4096
 _FIRST = "0" * 64
 _MAC = b',"mac":"'
 _NAMED = b'"chain":{"id":'
+_WORKER_EVENTS = ("worker_chain_started", "worker_chain_ended")
 
 
 class Line(NamedTuple):
@@ -63,6 +65,7 @@ class Chains:
     lines: the number of audit lines.
     skipped: the number of other lines, which `mixed` allows.
     first_seq, seq: the first and last sequence numbers of the unnamed chain.
+    worker_chains: the recorded length of each worker's chain, by ID; None if the worker is running or was killed.
     """
 
     def __init__(self, *, mixed: bool = False) -> None:
@@ -72,6 +75,7 @@ class Chains:
         self.seq = 0
         self.problems: list[str] = []
         self.signed_checkpoints: list[tuple[str, str, str]] = []
+        self.worker_chains: dict[str, int | None] = {}
         self._mixed = mixed
         self._prev = ""
         self._last: Line | None = None
@@ -79,7 +83,7 @@ class Chains:
 
     @property
     def named(self) -> dict[str, ChainRange]:
-        """The hash chains of network audit devices, whose lines carry a chain ID, by that ID."""
+        """The hash chains of network audit devices and worker processes, whose lines carry a chain ID, by that ID."""
         return {name: run.seen for name, run in sorted(self._named.items())}
 
     @property
@@ -99,6 +103,22 @@ class Chains:
         """Process the buffered lines after the last file."""
         for run in self._named.values():
             run.finish(self.problems, self.signed_checkpoints)
+        for name, length in self.worker_chains.items():
+            if name not in self._named:
+                self.problems.append(
+                    f"{name}: the node recorded this worker's chain, but none of its lines is in these files: include"
+                    " the workers' files, such as audit.worker-1.log for audit.log"
+                )
+            elif length is not None and (last := self._named[name].seen.last) != length:
+                self.problems.append(
+                    f"{name}: the node recorded {length} lines, but this worker's chain ends at {last}"
+                )
+
+    def _note_worker_event(self, entry: dict[str, Any]) -> None:
+        """Remember the start or the end of a worker's chain."""
+        data = entry.get("data")
+        if isinstance(data, dict) and self.worker_chains.get(name := str(data.get("chain"))) is None:
+            self.worker_chains[name] = data.get("lines")
 
     def _line(self, text: bytes, where: str) -> None:
         ends = text.endswith(b"\n")
@@ -106,13 +126,16 @@ class Chains:
         if _NAMED in text:
             text = text[max(0, text.find(b'{"')) :]
         try:
-            chain = json.loads(text)["chain"]
+            entry = json.loads(text)
+            chain = entry["chain"]
             seq, prev, mac = int(chain["seq"]), str(chain["prev"]), str(chain["mac"])
             name = str(chain.get("id", ""))
         except (ValueError, KeyError, TypeError, AttributeError):
             self._handle_foreign_line(where)
             return
         self.lines += 1
+        if entry.get("event") in _WORKER_EVENTS:
+            self._note_worker_event(entry)
         if not ends:
             self.problems.append(f"{where}: the line has no newline: it was truncated or is still being written")
         if not text.endswith(_MAC + mac.encode(errors="replace") + b'"}}'):

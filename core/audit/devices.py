@@ -22,7 +22,8 @@ from holdfast.core.audit.broker import AuditBroker, FailureListener, describe_er
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_BYTES
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
-from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, WritesFiles, chain_mac
+from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
+from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, WritesFiles, chain_mac
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AuditFailed, Corruption, FailedPrecondition, HoldfastError
 from holdfast.storage.transaction import Transaction
@@ -42,6 +43,7 @@ class _Enabled:
     """An enabled device. It opens at the first entry, and retries after a delay if that fails.
 
     after: pending closes to wait for, since one of them may hold the same file.
+    main: given in a worker process.
     """
 
     def __init__(
@@ -53,7 +55,11 @@ class _Enabled:
         node_id: str,
         runtime: Runtime,
         after: Set[asyncio.Task[None]] = frozenset(),
+        main: MainAudit | None = None,
     ) -> None:
+        self._main = main
+        self._worker_chain: Chain | None = None
+        self._pending_ends: set[asyncio.Task[None]] = set()
         self._path = path
         self.device = device
         self._kind = kind
@@ -96,21 +102,64 @@ class _Enabled:
             if self._closed or self._kind is None or now < self._retry_at:
                 raise AuditFailed("the audit device is not open")
             try:
-                self._sink = await self._kind.open(self.device.settings, self._chain(), node_id=self._node_id)
+                self._sink = await self._open_sink(self._kind)
             except (OSError, HoldfastError) as error:
                 self._retry_at = now + REOPEN_S
                 log.error("audit_device_not_open", device=self._path, error=describe_error(error))
                 raise
             return self._sink
 
-    def _chain(self) -> Chain:
-        return Chain(self._mac, f"{self._node_id}/{self.device.uuid[:8]}/{self._runtime.now().isoformat()}")
+    async def _open_sink(self, kind: AuditDeviceType) -> AuditSink:
+        """Open the device. A worker process may use it only after the node's chain has recorded the worker's chain."""
+        main, opening = self._main, f"{self._node_id}/{self.device.uuid[:8]}/{self._runtime.now().isoformat()}"
+        if main is None:
+            return await kind.open(self.device.settings, Chain(self._mac, opening), node_id=self._node_id)
+        chain = Chain(self._mac, f"{opening}/worker-{main.worker}", worker=main.worker)
+        chain.name_lines()
+        try:
+            sink = await kind.open(self.device.settings, chain, node_id=self._node_id)
+        except SingleWriter:
+            return MainSink(main, self.device.uuid)
+        try:
+            await sink.write(self._event(OPENED, {}))  # so that a recorded chain is never empty
+            await main.start_chain(self.device.uuid, chain.id)
+        except BaseException:
+            await sink.close()
+            main.end_chain(chain.id, chain.seq)
+            raise
+        self._worker_chain = chain
+        return sink
+
+    async def record_worker_chain(self, chain: str, lines: asyncio.Future[int | None]) -> None:
+        """Record the start of a worker's chain now, and its end once `lines` is known."""
+        await self.record(self._event(STARTED, {"chain": chain}))
+        task = asyncio.create_task(self._record_end(chain, lines))
+        self._pending_ends.add(task)
+        task.add_done_callback(self._pending_ends.discard)
+
+    async def _record_end(self, chain: str, lines: asyncio.Future[int | None]) -> None:
+        entry = self._event(ENDED, {"chain": chain, "lines": await asyncio.shield(lines)})
+        try:
+            await self.record(entry)
+        except (OSError, HoldfastError):
+            log.error("event_not_audited", event_name=ENDED)
+
+    async def wait_for_worker_chains(self) -> None:
+        """Wait until the ends of the workers' chains are recorded, but not for a worker that is stuck."""
+        if self._pending_ends:
+            for late in (await asyncio.wait(self._pending_ends, timeout=END_WAIT_S))[1]:
+                late.cancel()
+
+    def _event(self, name: str, data: Mapping[str, Any]) -> bytes:
+        return _event(name, data, self._node_id, self._runtime).encode()
 
     async def close(self) -> None:
         self._closed = True
         async with self._opening:
             if self._sink is not None:
                 await self._sink.close()
+            if self._main is not None and self._worker_chain is not None:
+                self._main.end_chain(self._worker_chain.id, self._worker_chain.seq)
 
 
 class PeerTester(Protocol):
@@ -127,6 +176,7 @@ class AuditDevices:
     types: the available device types.
     on_failure, on_outage: passed to AuditBroker.
     elsewhere: tests a device on the other nodes before it is enabled; None for a single node.
+    main: given in a worker process.
     """
 
     def __init__(
@@ -138,7 +188,9 @@ class AuditDevices:
         on_failure: FailureListener | None = None,
         on_outage: Callable[[], None] | None = None,
         elsewhere: PeerTester | None = None,
+        main: MainAudit | None = None,
     ) -> None:
+        self._main = main
         self.types = types
         self._elsewhere = elsewhere
         self._node_id = node_id
@@ -169,13 +221,39 @@ class AuditDevices:
         self._close_later(self._broker, [enabled for path, enabled in before.items() if path not in unchanged])
         self._enabled = {
             path: unchanged.get(path)
-            or _Enabled(path, device, self.types.get(device.type), mac, self._node_id, self._runtime, self._closing)
+            or _Enabled(
+                path, device, self.types.get(device.type), mac, self._node_id, self._runtime, self._closing, self._main
+            )
             for path, device in devices.items()
         }
         self._record = record
         self._broker = AuditBroker(
             tuple(self._enabled.values()), on_failure=self._on_failure, on_outage=self._on_outage
         )
+
+    async def record_worker_chain(
+        self, txn: Transaction, uuid: str, chain: str, lines: asyncio.Future[int | None]
+    ) -> None:
+        """Record a worker's chain on the device with this UUID, unless it was disabled meanwhile. Raises AuditFailed.
+
+        lines: the length of the chain once it has ended; None if the worker was killed.
+        """
+        if (device := await self._find(txn, uuid)) is not None:
+            await _or_audit_failed(device.record_worker_chain(chain, lines))
+
+    async def record_for_worker(self, txn: Transaction, uuid: str, entries: Sequence[bytes]) -> None:
+        """Append a worker's entries to the node's chain on the device with this UUID. Raises AuditFailed."""
+        if (device := await self._find(txn, uuid)) is None:
+            raise AuditFailed("the audit device was disabled")
+        if (record_all := device.record_all) is not None:
+            await _or_audit_failed(record_all(entries))
+            return
+        for entry in entries:
+            await _or_audit_failed(device.record(entry))
+
+    async def _find(self, txn: Transaction, uuid: str) -> _Enabled | None:
+        await self.current(txn)
+        return next((enabled for enabled in self._enabled.values() if enabled.device.uuid == uuid), None)
 
     def folders(self) -> list[Path]:
         """Return the directories in which this node's devices write files."""
@@ -246,6 +324,8 @@ class AuditDevices:
             task.add_done_callback(self._closing.discard)
 
     async def _end(self, broker: AuditBroker, devices: list[_Enabled], last: AuditEntry | None) -> None:
+        for device in devices:
+            await device.wait_for_worker_chains()
         if last is not None:
             await self._deliver(broker, last)
         await broker.close()
@@ -259,9 +339,18 @@ class AuditDevices:
             log.error("event_not_audited", event_name=entry.operation)
 
     def _event(self, name: str, data: Mapping[str, Any]) -> AuditEntry:
-        return AuditEntry(
-            type="event", time=rfc3339(self._runtime.now()), operation=name, node_id=self._node_id, data=dict(data)
-        )
+        return _event(name, data, self._node_id, self._runtime)
+
+
+def _event(name: str, data: Mapping[str, Any], node_id: str, runtime: Runtime) -> AuditEntry:
+    return AuditEntry(type="event", time=rfc3339(runtime.now()), operation=name, node_id=node_id, data=dict(data))
+
+
+async def _or_audit_failed(recording: Awaitable[None]) -> None:
+    try:
+        await recording
+    except (OSError, HoldfastError) as error:
+        raise AuditFailed(f"the node's main process cannot write to the device: {describe_error(error)}") from error
 
 
 def _identity(record: bytes | None) -> bytes | None:

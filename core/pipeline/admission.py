@@ -20,7 +20,7 @@ from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, Namespaces, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
-from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.call import Admitted, Call, HandOver, MainProcess
 from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request
 from holdfast.core.plugin import HandlerContext
@@ -56,7 +56,11 @@ _SESSION_BYTES = 2500
 
 
 class Admission:
-    """Authenticates, routes and authorizes requests. contexts: builds the context for the handler."""
+    """Authenticates, routes and authorizes requests. contexts: builds the context for the handler.
+
+    main: given in a worker process, where HandOver is raised for every request that needs the main process. Decisions
+        are cached only after these checks, so a cache hit needs none.
+    """
 
     def __init__(
         self,
@@ -68,7 +72,9 @@ class Admission:
         contexts: Contexts,
         network: NetworkGuard,
         runtime: Runtime,
+        main: MainProcess | None = None,
     ) -> None:
+        self._main = main
         self._node_id = node_id
         self.router = router
         self._policy = policy
@@ -96,6 +102,8 @@ class Admission:
             return tokens.NOBODY
         session = await self._session(call, txn)
         token = tokens.check(session.token, now=self._runtime.now(), remote_address=call.request.remote_address)
+        if self._main is not None and token.entry.num_uses:
+            raise HandOver
         call.trail.token = token.entry
         call.trail.identity_policies = session.identity_policies
         call.trail.record_caller(session.describe)
@@ -139,11 +147,17 @@ class Admission:
         namespaces = await stored_namespaces(txn)
         call.namespace_path = call.trail.namespace_path = namespaces.locate(call.request.namespace, call.request.path)
         call.found = found = await self._find(txn, call)
+        self._check_delegated(found, call.request.operation)
         if not call.unauthenticated:
             await self._network.check(call, txn, namespaces)
             if call.guarded and isinstance(found, MatchedPath):
                 await self._check_network(call, txn, None, found)
         return namespaces
+
+    def _check_delegated(self, found: MatchedPath | HoldfastError, operation: Operation) -> None:
+        """In a worker process, raise HandOver unless the route is known to need no state of the main process."""
+        if self._main is not None and not (isinstance(found, MatchedPath) and self._main.delegates(found, operation)):
+            raise HandOver
 
     async def _check_network(self, call: Call, txn: Transaction, path: str | None, found: MatchedPath) -> None:
         """Raise PermissionDenied if a network rule denies the client's address access to `path` or to its objects.
@@ -301,6 +315,8 @@ class Admission:
         if stream or call.settled is not None:
             check_authorization(call.settled, decisions, operation.value)
         if not all(one.allowed for one in decisions):
+            if self._main is not None:  # MFA codes and approvals
+                raise HandOver
             origin_node, random_bytes = call.request.forwarded_by or self._node_id, self._runtime.random_bytes
             return await enforce_conditions(
                 call, txn, admitted, decisions, operation.value, node_id=origin_node, random_bytes=random_bytes
@@ -483,7 +499,12 @@ class Admission:
     ) -> Response:
         operation = request.operation
         decision = await self.permit(txn, token, access_request(request, target, token, operation))
-        found = self.router.find(await mount_table(txn, target.scope), target.path, operation, target.scope)
+        try:
+            found = self.router.find(await mount_table(txn, target.scope), target.path, operation, target.scope)
+        except Unimplemented as error:  # a worker process loads only some engines
+            self._check_delegated(error, operation)
+            raise
+        self._check_delegated(found, operation)
         if call.guarded:
             await self._check_network(call, txn, target.path, found)
         route = self.router.resolve(found, request)

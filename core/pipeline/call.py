@@ -9,6 +9,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.audit import AuditTrail
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import MatchedPath, Route
@@ -24,6 +25,7 @@ from holdfast.core.request import Act, Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch
 from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
 
@@ -39,6 +41,31 @@ class Forwarder(Protocol):
         Raises Unavailable (that exact class) if the request was certainly not delivered, and OutcomeUnknown if it may
         have been. action: whether the request is an action.
         """
+        ...
+
+
+class HandOver(Exception):
+    """A worker process cannot serve a request, which has changed nothing yet. The node's main process serves it."""
+
+
+class MainProcess(Protocol):
+    """The main process of the node, as the core of a worker process uses it."""
+
+    @property
+    def accepts_batches(self) -> bool:
+        """Whether `commit` is likely to accept a batch. This is only a hint."""
+        ...
+
+    def delegates(self, found: MatchedPath, operation: Operation) -> bool:
+        """Return whether a worker may run this operation, because it depends on nothing but stored records."""
+        ...
+
+    async def handle(self, request: Request) -> Response:
+        """Serve a request in the main process. Raises the errors of `Core.handle`."""
+        ...
+
+    async def commit(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
+        """Call `Core.commit_for_worker` in the main process."""
         ...
 
 
@@ -109,6 +136,7 @@ class Call:
     guarded: network rules apply to the request.
     ignored, mount_type: the ignored parameters and the mount type, reported to a lenient request.
     intent: the side effect to run after the commit, from the latest evaluation.
+    lock_key: the name of the written object's lock; empty if the write takes none.
     lockout: the user lockout settings of the mount in `alias`.
     mounts: the namespace's mount table, from the latest evaluation.
     noted: the network rule's result has been counted.
@@ -134,6 +162,7 @@ class Call:
         "ignored",
         "intent",
         "lease_name",
+        "lock_key",
         "lockout",
         "mount_type",
         "mounts",
@@ -178,6 +207,7 @@ class Call:
         self.found: MatchedPath | HoldfastError | None = None
         self.mounts: MountTable | None = None
         self.alias: tuple[str, str] | None = None
+        self.lock_key = ""
         self.lockout = _DEFAULT_LOCKOUT
         self.reservation: LeaseReservation | None = None
         self.intent: Intent | None = None

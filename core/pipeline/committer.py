@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.pipeline.call import Call, Limits
+from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
@@ -20,6 +20,7 @@ from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
     NotFound,
+    NotLeader,
     OutcomeUnknown,
     Unauthenticated,
     Unavailable,
@@ -30,6 +31,9 @@ from holdfast.storage.cache import RecordCache
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
+
+REJECTED = Conflicted(b"")
+"""The outcome of a worker process's batch that the main process did not propose."""
 
 Step = Callable[[Call, Transaction], Awaitable[T]]
 """One step of a request, evaluated in a transaction. It may be re-evaluated in a new transaction."""
@@ -50,6 +54,7 @@ class Committer:
 
     gate: returns the open barrier; raises Uninitialized or Sealed.
     cache: the record cache, which consensus invalidates on every apply.
+    main: given in a worker process. It proposes the batches, and a conflict raises HandOver: the queues are there.
     """
 
     def __init__(
@@ -60,7 +65,9 @@ class Committer:
         cache: RecordCache,
         runtime: Runtime,
         limits: Limits,
+        main: MainProcess | None = None,
     ) -> None:
+        self._main = main
         self._consensus = consensus
         self._gate = gate
         self._cache = cache
@@ -162,7 +169,12 @@ class Committer:
         A write that changes nothing is proposed too, because only a proposal proves that its reads were current.
         """
         recorder = None if call.request.request_id is None else call.recorder(self._gate())
-        if recorder is not None and (known := await self._consensus.duplicate_of(recorder.key)) is not None:
+        unused_id = self._main is not None and call.own_id  # a worker hands retries over; this saves a round trip
+        if (
+            recorder is not None
+            and not unused_id
+            and (known := await self._consensus.duplicate_of(recorder.key)) is not None
+        ):
             if admit is not None:
                 await self.up_to_date(call, admit)
             call.trail.issued_token = call.intent = None
@@ -207,6 +219,15 @@ class Committer:
                 return
         raise Conflict("the request kept conflicting with concurrent uses of the token: retry the request")
 
+    async def propose_for_worker(self, batch: Batch, timeout_s: float) -> Outcome:
+        """Propose a worker process's batch, unless it would overtake requests that are queued for a record."""
+        if self._queues.contended_key(None, batch) is not None:
+            return REJECTED
+        try:
+            return await self._consensus.propose(batch, timeout_s=timeout_s)
+        except NotLeader:
+            return REJECTED
+
     async def pause(self, call: Call, attempt: int) -> None:
         """Sleep for an exponential backoff with full jitter, never past the deadline."""
         ceiling = min(self._limits.pause_s_max, self._limits.pause_s_min * 2 ** min(attempt, 16))
@@ -217,7 +238,10 @@ class Committer:
         timeout_s = call.deadline.remaining_s()
         call.deadline.sent = True
         try:
-            outcome = await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            if self._main is None:
+                outcome = await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            else:
+                outcome = await self._main.commit(batch, call.lock_key, timeout_s)
         except OutcomeUnknown:
             raise
         except HoldfastError:
@@ -225,4 +249,6 @@ class Committer:
             raise
         call.deadline.sent = False
         call.committed = not isinstance(outcome, Conflicted)
+        if self._main is not None and not call.committed:
+            raise HandOver
         return outcome

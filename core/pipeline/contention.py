@@ -19,10 +19,10 @@ class RecordQueues:
         self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.in_flight_max)
         self._holders: dict[Call, bytes] = {}
 
-    def contended_key(self, call: Call, batch: Batch) -> bytes | None:
+    def contended_key(self, call: Call | None, batch: Batch) -> bytes | None:
         """Return a storage key that `batch` writes and that other requests are queued for, or None.
 
-        This request must join that queue before it proposes the batch.
+        This request must join that queue before it proposes the batch. call: None for a worker process's request.
         """
         if not self._locks or call in self._holders:
             return None

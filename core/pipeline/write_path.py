@@ -13,12 +13,13 @@ from datetime import timedelta
 import msgspec
 import structlog
 
+from holdfast.cluster.raft.consensus import Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Call, Limits
-from holdfast.core.pipeline.committer import Committer, Reevaluate
+from holdfast.core.pipeline.call import Admitted, Call, HandOver, Limits
+from holdfast.core.pipeline.committer import REJECTED, Committer, Reevaluate
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.locks import KeyedLocks
@@ -31,12 +32,14 @@ from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
     HoldfastError,
+    NoSpace,
     NotFound,
     OutcomeUnknown,
     PermissionDenied,
     Unauthenticated,
     Unavailable,
 )
+from holdfast.storage.batch import Batch
 from holdfast.storage.transaction import Transaction
 
 log = structlog.stdlib.get_logger(__name__)
@@ -52,7 +55,10 @@ REFUSED_BY = "refused_by"
 
 
 class WritePath:
-    """Commits writes on the leader. check_disk_space: raises NoSpace when secrets engines must not store more data."""
+    """Commits writes on the leader. check_disk_space: raises NoSpace when secrets engines must not store more data.
+
+    in_worker: whether this is a worker process, which cannot complete a login, a lease or a side effect.
+    """
 
     def __init__(
         self,
@@ -65,7 +71,9 @@ class WritePath:
         limits: Limits,
         check_disk_space: Callable[[], None],
         deferral: Deferral,
+        in_worker: bool = False,
     ) -> None:
+        self._in_worker = in_worker
         self._admission = admission
         self._committer = committer
         self._postprocessor = postprocessor
@@ -105,6 +113,20 @@ class WritePath:
             raise refusal_error(response)
         return response if call.intent is None else await self._acting.act(call, call.intent, response)
 
+    async def commit_for_worker(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
+        """Propose a worker process's batch under its object's lock. Reject the batch instead of waiting for the lock.
+
+        The worker then hands the request over, so it queues here like any other, and a worker never holds a lock.
+        """
+        if lock_key in self._locks or self.secondary.primary is not None:
+            return REJECTED
+        try:
+            self._check_disk_space()
+        except NoSpace:
+            return REJECTED
+        async with self._locks.hold(lock_key) if lock_key else _NO_TURN:
+            return await self._committer.propose_for_worker(batch, timeout_s)
+
     async def _lock_out(self, call: Call) -> None:
         """Store a user lockout after too many failed logins.
 
@@ -141,6 +163,7 @@ class WritePath:
         unauthenticated client.
         """
         begun, (admitted, lock_key) = await self._first_admission(call)
+        call.lock_key = lock_key
         call.trail.begin_decision()
         if call.open or admitted.route.spec.asks_outside:
             await call.trail.decision()
@@ -247,6 +270,8 @@ class WritePath:
         check_use_left(call, admitted.known)
         try:
             result, effective = await run(txn, admitted), admitted
+            if self._in_worker and (result.login or result.lease or result.act or result.resume):
+                raise HandOver
             if result.resume is not None:
                 effective = await self._admission.resume(call, txn, result.resume)
                 if effective.stores:

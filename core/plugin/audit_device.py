@@ -33,15 +33,22 @@ class Chain:
 
     mac: computes the MAC of a 32-byte digest. The key itself stays in the core.
     id_: uniquely identifies this opening of the device.
+    worker: the number of the worker process that writes the chain; 0 for the node's own chain.
     """
 
-    def __init__(self, mac: Callable[[bytes], str], id_: str = "") -> None:
+    def __init__(self, mac: Callable[[bytes], str], id_: str = "", *, worker: int = 0) -> None:
+        self.worker = worker
         self._mac = mac
         self._id = id_
         self._named = b""
         self._last = b"", ""
         self.seq = 0
         self.prev = FIRST
+
+    @property
+    def id(self) -> str:
+        """The chain's ID."""
+        return self._id
 
     def name_lines(self) -> None:
         """Include the chain's ID in every line. For devices that cannot read back their last line."""
@@ -152,8 +159,16 @@ class AuditDeviceType(Protocol):
         ...
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
-        """Open a device. Raises OSError or FailedPrecondition when it cannot be used on this node."""
+        """Open a device. Raises OSError or FailedPrecondition when it cannot be used on this node.
+
+        Each worker process opens the device too, with its own chain (`Chain.worker`). Raise SingleWriter if that is
+        impossible; the worker's entries then go to the node's chain.
+        """
         ...
+
+
+class SingleWriter(Exception):
+    """Raised when a worker process opens a destination that only the node's main process can write to."""
 
 
 @runtime_checkable

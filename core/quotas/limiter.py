@@ -10,14 +10,14 @@ from __future__ import annotations
 import ipaddress
 import math
 import re
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
-from holdfast.core.quotas.token_buckets import Buckets, Limit
+from holdfast.core.quotas.token_buckets import Buckets, Limit, Refusal
 from holdfast.core.request import Request
 from holdfast.proto.errors import Overloaded
 from holdfast.storage.transaction import Transaction
@@ -91,12 +91,16 @@ class RateLimiter:
             client = client_of(request.remote_address) if limit.group_by == "ip" else ""
             buckets.append(((scope.id, name, client), Limit(limit.rate, limit.interval_s, limit.block_interval_s)))
             names.append((name, scope, limit, rules.config))
-        if not buckets or (refusal := self._buckets.take(buckets, self._runtime.monotonic())) is None:
+        if not buckets or (refusal := await self.take(buckets)) is None:
             return None
         name, scope, limit, config = names[refusal.place]
         if self._on_refused is not None:
             self._on_refused(name, scope.id)
         return _refused(limit, config, refusal.wait_s)
+
+    async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Refusal | None:
+        """Take a token from all of these buckets or from none. A worker process uses those of the main process."""
+        return self._buckets.take(buckets, self._runtime.monotonic())
 
 
 def _refused(limit: RateLimit, config: Config, wait_s: float) -> Refused:

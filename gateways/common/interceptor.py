@@ -29,6 +29,7 @@ from holdfast.gateways.common.limits import (
     TIMEOUT_S_MAX,
     UNTAKEN_BYTES_MAX,
 )
+from holdfast.gateways.common.usage import Tally, Usage
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
 
 # Partly received messages share one limit, because their tokens are not verified yet.
@@ -37,9 +38,14 @@ from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, Outcome
 class Intake:
     """Counts the bytes of all messages that are being received; one per node."""
 
-    def __init__(self, bytes_max: int = INCOMING_BYTES_MAX) -> None:
+    def __init__(self, bytes_max: int = INCOMING_BYTES_MAX, *, held: Tally | None = None) -> None:
         self._bytes_max = bytes_max
-        self.held_bytes = 0
+        self._held = held or Tally()
+
+    @property
+    def held_bytes(self) -> int:
+        """The size of the messages that are being received."""
+        return self._held.total
 
     @asynccontextmanager
     async def receiving(self, receive: Receive) -> AsyncIterator[Receive]:
@@ -54,8 +60,8 @@ class Intake:
             event = await receive()
             size = len(event.get("body", b""))
             brought += size
-            self.held_bytes += size
-            if self.held_bytes > self._bytes_max:
+            self._held.add(size)
+            if size and self._held.total > self._bytes_max:
                 raise Overloaded("this node's buffer for incoming requests is full; retry or use another node")
             return event
 
@@ -65,7 +71,7 @@ class Intake:
         except TimeoutError:
             raise InvalidArgument("the message did not arrive in time: send it again") from None
         finally:
-            self.held_bytes -= brought
+            self._held.add(-brought)
 
 
 class Outflow:
@@ -74,10 +80,17 @@ class Outflow:
     kept: responses up to this size are never rejected.
     """
 
-    def __init__(self, bytes_max: int = UNTAKEN_BYTES_MAX, *, kept: int = ANSWER_BYTES_KEPT) -> None:
+    def __init__(
+        self, bytes_max: int = UNTAKEN_BYTES_MAX, *, kept: int = ANSWER_BYTES_KEPT, held: Tally | None = None
+    ) -> None:
         self._bytes_max = bytes_max
         self._kept = kept
-        self.held_bytes = 0
+        self._held = held or Tally()
+
+    @property
+    def held_bytes(self) -> int:
+        """The size of the responses that are being sent."""
+        return self._held.total
 
     def check(self, size: int) -> None:
         """Raise Overloaded for a large response if too many bytes are unsent. Call this before `send`."""
@@ -86,12 +99,12 @@ class Outflow:
 
     async def send(self, send: Send, size: int, *events: Event) -> None:
         """Send a response whose body has `size` bytes."""
-        self.held_bytes += size
+        self._held.add(size)
         try:
             for event in events:
                 await send(event)
         finally:
-            self.held_bytes -= size
+            self._held.add(-size)
 
 
 DEADLINE_GRACE_S = 1.0
@@ -131,9 +144,11 @@ class Meter(Protocol):
 
 
 class Interceptor:
-    """Applies concurrency limits, deadlines and metrics to every API call; one per node.
+    """Applies concurrency limits, deadlines and metrics to every API call; one per process.
 
     After a Fatal error the node sends the error response and then stops.
+
+    usage: what counts toward the limits. The processes of a node share it.
     """
 
     def __init__(
@@ -143,16 +158,18 @@ class Interceptor:
         runtime: Runtime,
         in_flight_max: int = REQUESTS_IN_FLIGHT_MAX,
         streams_max: int = STREAMS_MAX,
+        usage: Usage | None = None,
     ) -> None:
+        usage = usage or Usage.private()
         self._meter = meter
         self._runtime = runtime
         self._id_bytes = in_bulk(runtime.random_bytes)
-        self.intake = Intake()
-        self.outflow = Outflow()
+        self.intake = Intake(held=usage.incoming_bytes)
+        self.outflow = Outflow(held=usage.outgoing_bytes)
         self._in_flight_max = in_flight_max
         self._streams_max = streams_max
-        self._in_flight = 0
-        self._streams = 0
+        self._in_flight = usage.requests
+        self._streams = usage.streams
         self._loop = asyncio.get_running_loop()
         self._running: dict[asyncio.Task[Any], tuple[float, float, Entry, Call]] = {}
         """The deadline, start time, entry and metadata of each running call."""
@@ -161,8 +178,8 @@ class Interceptor:
 
     @property
     def in_flight(self) -> int:
-        """The number of unary calls in progress."""
-        return self._in_flight
+        """The number of unary calls in progress on the node."""
+        return self._in_flight.total
 
     def calls_in_progress(self) -> list[tuple[Entry, Call, float]]:
         """Return every call in progress, with its duration in seconds."""
@@ -186,13 +203,13 @@ class Interceptor:
         outcome = "OK"
         single = entry.stream_s is None
         if single:
-            self._in_flight += 1
+            self._in_flight.add(1)
         else:
-            self._streams += entry.counted
+            self._streams.add(entry.counted)
         task = asyncio.current_task(self._loop)
         assert task is not None
         try:
-            if not single or self._in_flight > self._in_flight_max:
+            if not single or self._in_flight.total > self._in_flight_max:
                 self._admit(entry)
             call = read(source, call_id)
             if call.wrap_ttl_s and not entry.wraps:
@@ -222,9 +239,9 @@ class Interceptor:
             raise unexpected(call_id) from None
         finally:
             if single:
-                self._in_flight -= 1
+                self._in_flight.add(-1)
             else:
-                self._streams -= entry.counted
+                self._streams.add(-entry.counted)
             self._running.pop(task, None)
             self._meter.call_done(entry.name, outcome, self._runtime.monotonic() - started)
             if _verbose(logging.DEBUG):
@@ -249,7 +266,7 @@ class Interceptor:
             return
         if entry.stream_s is None:
             raise Overloaded(f"this node is already serving {self._in_flight_max} requests; retry or use another node")
-        if self._streams > self._streams_max:
+        if self._streams.total > self._streams_max:
             raise Overloaded(f"this node is already serving {self._streams_max} streams; retry or use another node")
 
     def _sweep(self) -> None:
