@@ -13,17 +13,18 @@ The access token is sent to GitHub and never stored.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
 import msgspec
 
-from holdfast.auth.common.http_client import check_url, fetch
+from holdfast.auth.common.http_client import check_http_url, fetch
 from holdfast.auth.common.policy_mappings import Entries, Entry, load
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.auth.common.settings import Settings
+from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -33,6 +34,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -114,6 +116,11 @@ class GithubMethod:
             ).paths(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with a GitHub personal access token."),
         )
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings."""
+        for finding in await _SETTINGS.diagnose(view):
+            yield finding
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the current policies of the teams at the last login."""
@@ -224,7 +231,7 @@ def organization_id(base_url: str, name: str) -> int:
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    base_url = check_url(ctx.data["base_url"], "base_url").rstrip("/")
+    base_url = check_http_url(ctx.data["base_url"], "base_url").rstrip("/")
     name = ctx.data["organization"]
     org_id = ctx.data["organization_id"]
     if not org_id and before is not None and (before.organization, before.base_url) == (name, base_url):
@@ -246,5 +253,6 @@ _SETTINGS = Settings(
     _config_response,
     help="Configure the GitHub organization and API URL.",
     asks_outside=True,
+    risks=lambda config: url_risks("base_url", config.base_url),
     stays=lambda config: {"organization": config.organization, "base_url": config.base_url},
 )

@@ -326,5 +326,6 @@ _GROUPS = _LdapSettings(
     lambda groups: {**directory_response(groups.directory), **groups.params.to_response()},
     help="Configure the LDAP server for group lookups, and the token parameters.",
     path="config/ldap",
+    risks=lambda groups: groups.directory.risks(),
     stays=lambda groups: retained_parameters(groups.directory),
 )

@@ -16,12 +16,13 @@ from urllib.parse import quote
 import jwt
 import msgspec
 
-from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
+from holdfast.auth.common.http_client import check_http_url, fetch_json, trust_of
 from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
+from holdfast.common.insecure import Risk, url_risks
 from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
@@ -121,6 +122,12 @@ class Role(AnyRole, frozen=True, kw_only=True):
     audience: str = ""
     alias_name_source: str = _BY_UID
 
+    def risks(self) -> Sequence[Risk]:
+        if all(any(not pattern.strip("*") for pattern in getattr(self, name)) for name in _PATTERNS):
+            remedy = "restrict the service account names or the namespaces"
+            return [Risk("bound_service_account_names", "the role accepts every pod", remedy)]
+        return ()
+
 
 class KubernetesMethod:
     """The `kubernetes` auth method."""
@@ -143,9 +150,12 @@ class KubernetesMethod:
         """Re-evaluate a login for token renewal: check its service account against the current role."""
         return await _ROLES.login_now(metadata, view, _check)
 
-    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report roles that can never match, or that accept more than is safe."""
-        return _ROLES.diagnose(view)
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings, and roles that can never match, or that accept more than is safe."""
+        for finding in await _SETTINGS.diagnose(view):
+            yield finding
+        async for finding in _ROLES.diagnose(view):
+            yield finding
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -241,7 +251,7 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    check_url(ctx.data["kubernetes_host"], "kubernetes_host")
+    check_http_url(ctx.data["kubernetes_host"], "kubernetes_host")
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
     for pem in ctx.data["pem_keys"]:
         read_public_key(pem, "pem_keys")
@@ -267,8 +277,6 @@ def _check_role(role: Role) -> Sequence[str]:
                 field=name,
             )
     warnings = []
-    if all(any(not pattern.strip("*") for pattern in getattr(role, name)) for name in _PATTERNS):
-        warnings.append("the role accepts every pod: restrict the service account names or the namespaces")
     if not role.audience:
         warnings.append("without audience, the role also accepts tokens that were issued for other services")
     return warnings
@@ -277,5 +285,10 @@ def _check_role(role: Role) -> Sequence[str]:
 _ROLES = Roles(Role, _ROLE, _check_role, gated=("bound_service_account_namespace_selector",))
 
 _SETTINGS = Settings(
-    Config, _CONFIG, _config_from_request, _config_response, help="Configure access to the Kubernetes API server."
+    Config,
+    _CONFIG,
+    _config_from_request,
+    _config_response,
+    help="Configure access to the Kubernetes API server.",
+    risks=lambda config: url_risks("kubernetes_host", config.kubernetes_host),
 )

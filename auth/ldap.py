@@ -184,6 +184,7 @@ _SETTINGS = Settings(
     _CONFIG,
     _config_from_request,
     _config_response,
+    risks=lambda config: config.directory.risks(),
     help="Configure the LDAP server and the searches for users and groups.",
     stays=lambda config: retained_parameters(config.directory),
 )

@@ -128,7 +128,7 @@ class Core:
     check_side_effects: raises Unavailable while this cluster must not change external systems.
     check_disk_space: raises NoSpace when secrets engines must not store more data.
     waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
-    longest_ttl_s: the system's maximum TTL.
+    longest_ttl_s, default_ttl_s: the system's maximum and default TTL. A default of 0 means none.
     cache_bytes: the memory budget of the cache.
     main: given in a worker process (server/workers/DESIGN.md), to serve what needs the state of the whole node.
     """
@@ -154,6 +154,7 @@ class Core:
         check_side_effects: Callable[[], None] = lambda: None,
         waited_s: Callable[[], float] = lambda: 0.0,
         longest_ttl_s: int = LONGEST_TTL_S,
+        default_ttl_s: int = 0,
         cache_bytes: int = BUDGET_BYTES,
         main: MainProcess | None = None,
     ) -> None:
@@ -191,6 +192,7 @@ class Core:
             outside=WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"),
             runtime=runtime,
             longest_ttl_s=longest_ttl_s,
+            default_ttl_s=default_ttl_s,
         )
         self._admission = Admission(
             node_id,

@@ -73,7 +73,10 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
     cert_file: str
     key_file: str
-    ca_file: str
+    ca_file: str = ""
+
+
+NO_TLS_FILES = TlsFiles(cert_file="", key_file="")
 
 
 class ListenerConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -86,12 +89,13 @@ class ListenerConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown
 class ApiConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The main client listener, which is always TCP, and any additional ones.
 
-    tls: required even with `tls_disable`, because the metrics port and the other listeners use it.
+    tls: the default certificate of the listeners and the metrics port. If no listener needs it, it may be omitted, and
+        `load` sets it to the peer certificate. Without `ca_file`, the certificate's own chain is the trust anchor.
     advertise: the address that clients connect to; defaults to `bind`.
     certificate_bind: a second port with the same settings. If set, the main port requests no client certificates.
     """
 
-    tls: TlsFiles
+    tls: TlsFiles = NO_TLS_FILES
     advertise: str = ""
     certificate_bind: str = ""
     listeners: tuple[ListenerConfig, ...] = ()
@@ -109,8 +113,6 @@ class InitialMember(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     cluster_address: str
     api_address: str
 
-
-NO_TLS_FILES = TlsFiles(cert_file="", key_file="", ca_file="")
 
 GENERATED_SECRET = "cluster-secret"  # noqa: S105
 """The file in the data folder that holds the cluster secret if `cluster.secret_file` is not set."""
@@ -262,6 +264,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     chaos: ChaosSettings = ChaosSettings()
     leases: LeaseSettings = LeaseSettings()
     max_lease_ttl: str | int | float = "768h"  # the default for mounts; the leader's value applies
+    default_lease_ttl: str | int | float = 0  # 0: the maximum
+    insecure_settings: Literal["warn", "forbid"] = "warn"  # see common/insecure.py
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
     hsm: HsmSettings | None = None  # the HSM for non-exportable keys; see cluster/hsm/
@@ -294,6 +298,11 @@ def client_listeners(config: NodeConfig) -> dict[str, ListenerConfig]:
     }
 
 
+def issues_own_certificate(config: NodeConfig, tls: TlsFiles) -> bool:
+    """Return whether these files hold the automatic peer certificate, which exists only once the node has started."""
+    return bool(config.cluster.secret_file) and tls == config.cluster.tls
+
+
 def binds(config: NodeConfig) -> dict[str, str]:
     """Return the node's TCP listen addresses by field name."""
     addresses = {"api.bind": config.api.bind, "cluster.bind": config.cluster.bind}
@@ -314,6 +323,11 @@ LONGEST_TTL_S_MIN, LONGEST_TTL_S_MAX = 60, 10 * 365 * 86_400
 def longest_ttl_s(config: NodeConfig) -> int:
     """Return `max_lease_ttl` in seconds. Raises ValueError if it is not a duration."""
     return int(seconds(config.max_lease_ttl))
+
+
+def default_ttl_s(config: NodeConfig) -> int:
+    """Return `default_lease_ttl` in seconds, or 0 if it is not set. Raises ValueError if it is not a duration."""
+    return int(seconds(config.default_lease_ttl))
 
 
 def election_timeout_limit_s(seal: SealSettings) -> float:

@@ -17,6 +17,7 @@ import yaml
 
 from holdfast.cluster.seal.providers import credentials as provider_credentials
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
+from holdfast.common.insecure import FORBIDDEN
 from holdfast.gateways.http import settings as listener_settings
 from holdfast.server import vault_config
 from holdfast.server.config import (
@@ -45,6 +46,8 @@ from holdfast.server.config import (
     TlsFiles,
     binds,
     cache_bytes,
+    client_listeners,
+    default_ttl_s,
     disk_reserve_bytes,
     election_timeout_limit_s,
     election_timeout_s,
@@ -52,6 +55,7 @@ from holdfast.server.config import (
     outbound_proxy,
     parse_address,
 )
+from holdfast.server.risks import node_risks
 from holdfast.server.snapshots import snapshot_config
 
 CONFIG_BYTES_MAX = 1024 * 1024
@@ -62,6 +66,7 @@ _CHOICES = {
     "log.level": get_args(LogLevel),
     "log.format": get_args(LogFormat),
     "memory_lock": ("auto", "on", "off"),
+    "insecure_settings": ("warn", "forbid"),
     "seal.providers[...].type": tuple(provider_credentials.KINDS),
 }
 
@@ -94,6 +99,8 @@ def parse(text: str, path: Path) -> NodeConfig:
     if not isinstance(document, dict):
         raise ConfigError(f"{path}: must be a mapping with node_id, data_dir, api and cluster")
     _fill_from_environment(document)
+    if isinstance(lock := document.get("memory_lock"), bool):  # YAML reads on and off as booleans
+        document["memory_lock"] = "on" if lock else "off"
     try:
         config = msgspec.convert(document, NodeConfig)
     except msgspec.ValidationError as error:
@@ -155,14 +162,14 @@ def _validation_problem(message: str) -> str:
 def _complete(config: NodeConfig, path: Path) -> NodeConfig:
     """Fill in derived defaults, resolve paths and validate constraints between fields."""
     folder = path.resolve().parent
+    cluster, api_tls = _complete_cluster(config.cluster, folder, folder / config.data_dir), config.api.tls
     api = msgspec.structs.replace(
         config.api,
         advertise=config.api.advertise or config.api.bind,
-        tls=_absolute(config.api.tls, folder),
+        tls=cluster.tls if api_tls is NO_TLS_FILES else _absolute(api_tls, folder, api_tls.cert_file),
         tls_client_ca_file=config.api.tls_client_ca_file and str(folder / config.api.tls_client_ca_file),
         listeners=tuple(_resolve_listener_paths(listener, folder) for listener in config.api.listeners),
     )
-    cluster = _complete_cluster(config.cluster, folder, folder / config.data_dir)
     providers = {
         name: provider_credentials.with_paths_from(entry, folder) for name, entry in config.seal.providers.items()
     }
@@ -175,8 +182,11 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
         hsm=config.hsm and provider_credentials.with_paths_from(config.hsm, folder),
         data_dir=str(folder / config.data_dir),
     )
-    for field, problem in _problems(config, complete):
-        raise ConfigError(f"{path}: {field}: {problem}")
+    problems = _problems(config, complete)
+    if not problems and config.insecure_settings == "forbid":
+        problems = [(risk.field, f"{FORBIDDEN}; {risk}") for risk in node_risks(complete)]
+    if problems:
+        raise ConfigError("\n".join(f"{path}: {field}: {problem}" for field, problem in problems))
     return complete
 
 
@@ -195,13 +205,15 @@ def _complete_cluster(cluster: ClusterConfig, folder: Path, data_dir: Path) -> C
     )
 
 
-def _absolute(tls: TlsFiles, folder: Path) -> TlsFiles:
+def _absolute(tls: TlsFiles, folder: Path, default_ca_file: str = "") -> TlsFiles:
     """Resolve the paths against `folder`. Empty paths stay empty, so that validation can report them."""
 
     def place(name: str) -> str:
         return str(folder / name) if name else ""
 
-    return TlsFiles(cert_file=place(tls.cert_file), key_file=place(tls.key_file), ca_file=place(tls.ca_file))
+    return TlsFiles(
+        cert_file=place(tls.cert_file), key_file=place(tls.key_file), ca_file=place(tls.ca_file or default_ca_file)
+    )
 
 
 def _resolve_listener_paths(listener: ListenerConfig, folder: Path) -> ListenerConfig:
@@ -235,6 +247,8 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         problems.append(("data_dir", "must not be empty"))
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
         problems += [(f"{section}.tls.{name}", "must not be empty") for name, value in _items(tls) if not value]
+    if any(listener.uses_tls and not listener.tls_cert_file for listener in client_listeners(given).values()):
+        problems.append(("api.tls", "missing; name the certificate and its key, or set tls_disable"))
     if given.cluster.secret_file and given.cluster.tls is not NO_TLS_FILES:
         problems.append(("cluster.secret_file", "cannot be combined with cluster.tls; remove one of the two"))
     problems += _seal_problems(config.seal)
@@ -256,6 +270,12 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
             problems.append(("max_lease_ttl", "must be from 1m to 87600h"))
     except ValueError as error:
         problems.append(("max_lease_ttl", str(error)))
+    try:
+        default_s = default_ttl_s(config)
+        if all(field != "max_lease_ttl" for field, _ in problems) and not 0 <= default_s <= longest_ttl_s(config):
+            problems.append(("default_lease_ttl", "must be from 0 to max_lease_ttl"))
+    except ValueError as error:
+        problems.append(("default_lease_ttl", str(error)))
     try:
         outbound_proxy(config)
     except ValueError as error:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
 import structlog
 
+from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.config import ConfigError, NodeConfig, cache_bytes
 from holdfast.server.exits import EXIT_FATAL
@@ -19,10 +20,17 @@ from holdfast.server.process import on_hangup, on_termination, process_age_ms, s
 log = structlog.stdlib.get_logger(__name__)
 
 
-async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
+async def run(
+    config: NodeConfig,
+    *,
+    config_file: Path | None = None,
+    prepare: Callable[[Handle], Awaitable[None]] | None = None,
+    on_ready: Callable[[], None] = lambda: None,
+) -> int:
     """Run a node until a stop signal or a fatal error. Return the exit code, 0 or 70.
 
-    `config_file` is passed to Node. Raises ConfigError or HoldfastError if the node cannot start.
+    `config_file` is passed to Node, and `prepare` to `Node.start`. on_ready: called once the ports are open.
+    Raises ConfigError or HoldfastError if the node cannot start.
     """
     asyncio.get_running_loop().set_exception_handler(_loop_exception)
     stopping = asyncio.Event()
@@ -33,7 +41,7 @@ async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
             log.warning("throwaway_cluster", message="this node belongs to a throw-away cluster: keep nothing in it")
         undo_reload = on_hangup(node.reload_certificates)
         try:
-            return await _run_to_the_end(node, stopping, cache_bytes(config))
+            return await _run_to_the_end(node, node.start(prepare), on_ready, stopping, cache_bytes(config))
         finally:
             undo_reload()
     except Fatal as error:
@@ -47,15 +55,22 @@ async def run(config: NodeConfig, *, config_file: Path | None = None) -> int:
         undo_signals()
 
 
-async def _run_to_the_end(node: Node, stopping: asyncio.Event, budget_bytes: int) -> int:
+async def _run_to_the_end(
+    node: Node,
+    start: Coroutine[Any, Any, None],
+    on_ready: Callable[[], None],
+    stopping: asyncio.Event,
+    budget_bytes: int,
+) -> int:
     try:
-        interrupted = await _until(node.start(), stopping, node.fatal)
+        interrupted = await _until(start, stopping, node.fatal)
     except (ConfigError, HoldfastError) as error:
         if not isinstance(error, Fatal):
             await node.discard()
         raise
     if not interrupted:
         log.info("ready", started_ms=process_age_ms(), version=node.version, sealed=node.sealed)
+        on_ready()
         settle_garbage_collector()
         GarbageCollector(budget_bytes).start()
         await _until(asyncio.Event().wait(), stopping, node.fatal)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NoReturn
 import click
 
 import holdfast
-from holdfast.common import proxy
+from holdfast.common import insecure, proxy
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.diagnose.command import diagnose
 from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
@@ -227,6 +227,7 @@ def _run(config: NodeConfig, file: Path) -> int:
     from holdfast.server.telemetry.logging import configure
 
     proxy.export(outbound_proxy(config))
+    insecure.export(forbid=config.insecure_settings == "forbid")
     configure(config.log, node_id=config.node_id)
     lock_memory(config.memory_lock)
     return run_loop(run(config, config_file=file.resolve()))

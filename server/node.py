@@ -56,6 +56,7 @@ from holdfast.gateways.grpc.join_service import JoinService
 from holdfast.gateways.grpc.keys_service import KeysService
 from holdfast.gateways.grpc.kv_service import KvService
 from holdfast.gateways.grpc.logical_service import LogicalService
+from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.gateways.grpc.raft_service import RaftService
 from holdfast.gateways.grpc.replica_service import ReplicaService
 from holdfast.gateways.grpc.seal_provider_service import SealProviderService
@@ -74,6 +75,7 @@ from holdfast.server.config import (
     TlsFiles,
     binds,
     cache_bytes,
+    default_ttl_s,
     disk_reserve_bytes,
     longest_ttl_s,
     parse_address,
@@ -346,6 +348,7 @@ class Node:
             check_side_effects=self._replication.fence.check_side_effects,
             waited_s=self._suspension.waited_s,
             longest_ttl_s=longest_ttl_s(config),
+            default_ttl_s=default_ttl_s(config),
             cache_bytes=cache_bytes(config),
             network=network_guard(self._metrics, self._auditing.event, runtime),
         )
@@ -574,9 +577,10 @@ class Node:
         """Reload the certificates (SIGHUP)."""
         self._certificates.reload()
 
-    async def start(self) -> None:
+    async def start(self, prepare: Callable[[Handle], Awaitable[None]] | None = None) -> None:
         """Start the components, lower layers first, and return once the client port is open and can serve.
 
+        prepare: sends requests to the node before any client can.
         Raises ConfigError if a port cannot be bound, and HoldfastError if a component cannot start.
         """
         await self._network.start()
@@ -593,6 +597,8 @@ class Node:
             loop.start()
         self._loop_lag.start()
         self._consensus.on_role_change(lambda _: self._grpc_health.refresh())
+        if prepare is not None:
+            await prepare(self._handle)
         await self._grpc_health.start()
         for field, listener in self._listeners.items():
             await _start_listener(field, listener.start)

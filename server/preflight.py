@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from cryptography.x509.oid import NameOID
 
 from holdfast.server import peer_certificates, plugins
-from holdfast.server.config import ConfigError, NodeConfig, TlsFiles
+from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate
 from holdfast.server.pki import issued_by
 from holdfast.server.private_files import readable_by_all
 
@@ -35,8 +35,8 @@ def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
 def check_certificates(config: NodeConfig, *, file: Path, now: datetime) -> None:
     """Check the certificates and keys that `config` names. Raises ConfigError."""
     for section, tls in (("api", config.api.tls), ("cluster", config.cluster.tls)):
-        if section == "cluster" and config.cluster.secret_file:
-            continue  # the node issues this certificate itself
+        if issues_own_certificate(config, tls):
+            continue
         prefix = f"{file}: {section}.tls"
         certificate = _check_tls(tls, prefix, now)
         if section == "cluster":

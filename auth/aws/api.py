@@ -14,6 +14,7 @@ import msgspec
 
 from holdfast.auth.aws import principals
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common import insecure
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import Unavailable
 
@@ -146,6 +147,7 @@ def _client(access: Access) -> tuple[Any, Any]:
         retries={"total_max_attempts": 1},
         parameter_validation=False,
     )
+    insecure.enforce(insecure.url_risks("the AWS endpoint", access.endpoint or ""))
     session, key = Session(), Credentials(access.access_key, access.secret_key)
     create = functools.partial(session.create_client, region_name=access.region, config=settings)
     if access.assumed is not None:

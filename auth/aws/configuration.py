@@ -13,11 +13,12 @@ import msgspec
 from cryptography import x509
 
 from holdfast.auth.aws.api import Access
-from holdfast.auth.common.http_client import check_url
+from holdfast.auth.common.http_client import check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
 from holdfast.common.aws_regions import iam_region
+from holdfast.common.insecure import Risk, url_risks
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -142,6 +143,13 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     external_id: str = ""
 
 
+_ENDPOINTS = ("sts_endpoint", "endpoint", "iam_endpoint")
+
+
+def _client_risks(client: Client) -> list[Risk]:
+    return [risk for name in _ENDPOINTS for risk in url_risks(name, getattr(client, name))]
+
+
 async def _client(ctx: HandlerContext, view: StorageView, before: Client | None) -> Client:  # noqa: ARG001
     if ctx.data["use_sts_region_from_client"]:
         raise InvalidArgument(
@@ -153,9 +161,9 @@ async def _client(ctx: HandlerContext, view: StorageView, before: Client | None)
     if "allowed_sts_header_values" in updates:
         updates["allowed_sts_header_values"] = tuple(name.lower() for name in updates["allowed_sts_header_values"])
     client = msgspec.structs.replace(before or Client(), **updates)
-    for name in ("sts_endpoint", "endpoint", "iam_endpoint"):
+    for name in _ENDPOINTS:
         if getattr(client, name):
-            check_url(getattr(client, name), name)
+            check_http_url(getattr(client, name), name)
     return client
 
 
@@ -188,6 +196,7 @@ CLIENT = Settings(
     _config_response,
     help="Configure the AWS endpoints and credentials.",
     path="config/client",
+    risks=_client_risks,
     deletes=True,
 )
 IDENTITY = Settings(

@@ -136,6 +136,8 @@ class AwsMethod:
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles that would now fail validation, or that let a caller choose the inferred EC2 instance."""
+        for finding in await CLIENT.diagnose(view):
+            yield finding
         async for name, role in stored_records(view, "roles", Role):
             for finding in revalidate(f"role/{name}", check_role, role):
                 yield finding

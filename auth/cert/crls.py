@@ -22,7 +22,7 @@ from holdfast.auth.cert.revocation import (
     fetch_crl,
     parse_crl,
 )
-from holdfast.auth.common.http_client import BYTES_MAX, check_signed_url
+from holdfast.auth.common.http_client import BYTES_MAX, check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.core.plugin import (
     Boolean,
@@ -134,7 +134,7 @@ class _Lists(Records[CrlMetadata]):
         crl, url = ctx.data["crl"], ctx.data["url"]
         if bool(crl) == bool(url):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
-        parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_signed_url(url, "url")))
+        parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_http_url(url, "url")))
         listed = build_crl_metadata(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), parsed_crl, listed)
         return listed, ()

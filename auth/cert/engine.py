@@ -17,7 +17,7 @@ from holdfast.auth.cert import bindings
 from holdfast.auth.cert import crls as lists
 from holdfast.auth.cert.bindings import ClientCertificate, Role
 from holdfast.auth.cert.revocation import Revoked, check_ocsp
-from holdfast.auth.common.http_client import check_signed_url
+from holdfast.auth.common.http_client import check_http_url
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
@@ -258,7 +258,7 @@ def _check_role(role: Role) -> Sequence[str]:
     bindings.check_patterns(role)
     _responders(role)
     for url in role.ocsp_servers_override:
-        check_signed_url(url, "ocsp_servers_override")
+        check_http_url(url, "ocsp_servers_override")
     if role.ocsp_enabled and not role.ocsp_servers_override:
         raise InvalidArgument(
             "ocsp_servers_override is missing: nodes contact only the OCSP servers in the role, never those"

@@ -70,7 +70,7 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
 
 def fetch_crl(url: str) -> bytes:
     """Fetch a CRL. Blocks. Raises Unavailable."""
-    return fetch(_WHO_LISTS, url) or b""
+    return fetch(_WHO_LISTS, url, signed=True) or b""
 
 
 def parse_crl(encoded: bytes) -> x509.CertificateRevocationList:
@@ -201,7 +201,7 @@ def _is_good(
     headers = (("Content-Type", "application/ocsp-request"),)
     try:  # some responders, such as Vault's, send an error for another CA's certificate with a 4xx status
         body = ocsp_request.public_bytes(Encoding.DER)
-        encoded = fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True) or b""
+        encoded = fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True, signed=True) or b""
     except Unavailable as error:
         raise _Unreachable(error.message) from None
     try:

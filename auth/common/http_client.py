@@ -11,17 +11,17 @@ import json
 from collections.abc import Callable, Container, Sequence
 from typing import Any
 
-from holdfast.common import http
+from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_url, split, trust_of
+from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_http_url, check_url, split, trust_of
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 __all__ = [
     "LOOPBACK",
     "RETRY_S",
     "ThrottledCall",
-    "check_signed_url",
+    "check_http_url",
     "check_url",
     "fetch",
     "fetch_json",
@@ -69,14 +69,6 @@ class ThrottledCall:
             return self._found
 
 
-def check_signed_url(url: str, field: str) -> str:
-    """Validate a URL whose responses are signed, so that TLS is optional. Raises InvalidArgument."""
-    parts = split(url, field)
-    if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise InvalidArgument(f"{field} must begin with http:// or https://", field=field)
-    return url
-
-
 def fetch_json(
     who: str,
     url: str,
@@ -110,13 +102,17 @@ def fetch(
     refusals: Container[int] = (),
     *,
     told: bool = False,
+    signed: bool = False,
 ) -> bytes | None:
     """GET a URL, or POST `body` to it, and return the response body.
 
     who: identifies the server in errors.
     refusals: error statuses for which None is returned, or the body if `told` is true.
-    Raises Unavailable, which quotes neither the request nor the response.
+    signed: the response is signed and the request has no secret, so plain HTTP is not insecure.
+    Raises Unavailable, which quotes neither the request nor the response, or FailedPrecondition for a forbidden URL.
     """
+    if not signed:
+        insecure.enforce(insecure.url_risks(f"the URL of {who}", url))
     sent = dict(headers)
     if body and "content-type" not in map(str.lower, sent):
         sent["Content-Type"] = "application/x-www-form-urlencoded"

@@ -20,8 +20,9 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from cryptography.x509 import load_pem_x509_certificate
 
 from holdfast.auth.common import jwt_claims as claims
-from holdfast.auth.common.http_client import RETRY_S, ThrottledCall, check_url, fetch_json
+from holdfast.auth.common.http_client import RETRY_S, ThrottledCall, check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import HandlerContext, Redacted, StorageView
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -76,11 +77,17 @@ async def fetch_discovery_document(ctx: HandlerContext, view: StorageView, confi
     return document
 
 
+def check_discovered_url(url: str, discovery_url: str) -> str:
+    """Return a URL that the provider supplied. It may lack TLS only if the operator configured the provider without."""
+    check = check_http_url if url_risks("oidc_discovery_url", discovery_url) else check_url
+    return check(url, "oidc_discovery_url")
+
+
 def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
     """Fetch the JWKS as JSON. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
     if discovery_url:
-        jwks_url = str(provider(discovery_url, ca_pem).get("jwks_uri", ""))
-    keys = fetch_json(_WHO, check_url(jwks_url, "jwks_url"), ca_pem)
+        jwks_url = check_discovered_url(str(provider(discovery_url, ca_pem).get("jwks_uri", "")), discovery_url)
+    keys = fetch_json(_WHO, jwks_url, ca_pem)
     try:
         parse(json.dumps(keys))
     except ValueError:

@@ -15,7 +15,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.diagnostics import Finding, revalidate
+from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings
 from holdfast.core.plugin.helpers.ldap import CONNECTION_FIELDS, check_feature_level, connection_settings
 from holdfast.proto.errors import InvalidArgument
 
@@ -82,7 +82,6 @@ _DIRECTORY: Mapping[str, Field] = {
 }
 _REFUSED_SETTINGS = {
     "case_sensitive_names": "user and group names are always case-insensitive",
-    "insecure_tls": "a man-in-the-middle could read every password",
 }
 DIRECTORY: Mapping[str, Field] = {
     **_DIRECTORY,
@@ -120,6 +119,7 @@ async def directory_from_request(view: StorageView, data: Mapping[str, Any], kno
 def diagnose_directory(path: str, directory: Directory) -> Iterator[Finding]:
     """Yield the problems of a stored configuration."""
     yield from revalidate(path, Directory.check, directory)
+    yield from risk_findings(path, directory.risks())
     if not directory.searches:
         yield Finding(
             path,

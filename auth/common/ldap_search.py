@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.auth.common import ldap_account, ldap_groups
+from holdfast.common import insecure
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
@@ -151,6 +152,7 @@ def _query_with_failover(
         raise Unavailable(
             "LDAP logins need an optional library: pip install 'holdfast-secrets[ldap]' on every node"
         ) from None
+    insecure.enforce(directory.risks())
     reason = ""
     for url in directory.urls():
         try:

@@ -14,8 +14,9 @@ import msgspec
 
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network
+from holdfast.common import insecure
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Login, StorageView
-from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -45,6 +46,10 @@ class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     params: TokenParams = TokenParams()
+
+    def risks(self) -> Sequence[insecure.Risk]:
+        """Return the role's insecure settings (`common/insecure.py`)."""
+        return ()
 
 
 class Roles(Records[T]):
@@ -112,7 +117,7 @@ class Roles(Records[T]):
             if data[_OLDER[name]] is None:
                 data[_OLDER[name]] = data[alias]
         role = msgspec.structs.replace(role, **updates, params=role.params.changed(data, aliases=_OLDER))
-        warnings = self._check(role)
+        warnings = [*self._check(role), *insecure.accept(role.risks())]
         return role if self._finish is None else await self._finish(ctx, view, role), warnings
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:  # noqa: ARG002
@@ -127,7 +132,8 @@ class Roles(Records[T]):
         async for name, role in stored_records(view, self.folder, self.kind):
             path = f"{self._at}/{name}"
             findings = revalidate(path, self._check, role)
-            for finding in findings or [Finding(path, text, "review the role") for text in self._check(role)]:
+            findings = findings or [Finding(path, text, "review the role") for text in self._check(role)]
+            for finding in (*risk_findings(path, role.risks()), *findings):
                 yield finding
 
     async def admitting(self, ctx: HandlerContext, view: StorageView, name: str) -> T:
@@ -136,6 +142,8 @@ class Roles(Records[T]):
         if role is None:
             raise LoginRejected("the role does not exist")
         check_network(ctx, role.params)
+        if insecure.is_forbidden() and role.risks():
+            raise LoginRejected(f"the role is insecure, and {insecure.FORBIDDEN}")
         return role
 
     async def login_now(
@@ -150,6 +158,8 @@ class Roles(Records[T]):
         check: raises LoginRejected if the role no longer accepts the identity in the metadata.
         """
         role = await self.load(view, metadata.get("role", ""))
+        if role is not None:
+            insecure.enforce(role.risks())
         try:
             if role is not None and check is not None:
                 check(role, metadata)

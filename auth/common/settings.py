@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, NotFound
@@ -24,6 +26,7 @@ class Settings(Generic[T]):
     default: used until a record is written. deletes: whether the path supports delete, as in Vault.
     stays: returns the values that omitted parameters keep. If None, a write replaces the whole record, as some of
         Vault's do.
+    risks: returns a record's insecure settings (`common/insecure.py`).
     """
 
     def __init__(
@@ -39,7 +42,9 @@ class Settings(Generic[T]):
         deletes: bool = False,
         asks_outside: bool = False,
         stays: Callable[[T], Mapping[str, Any]] | None = None,
+        risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
     ) -> None:
+        self._risks = risks
         self._kind = kind
         self._members = members
         self._make = make
@@ -72,11 +77,17 @@ class Settings(Generic[T]):
         return await find(view, self._path, self._kind) or self._default
 
     async def load(self, view: StorageView) -> T:
-        """Return the auth method's configuration. Raises FailedPrecondition if there is none."""
+        """Return the auth method's configuration. Raises FailedPrecondition if it is missing or forbidden."""
         settings = await self.find(view)
         if settings is None:
             raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")
+        insecure.enforce(self._risks(settings))
         return settings
+
+    async def diagnose(self, view: StorageView) -> list[Finding]:
+        """Return a finding for each insecure setting of the stored configuration."""
+        settings = await self.find(view)
+        return [] if settings is None else risk_findings(self._path, self._risks(settings))
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
         settings = await self.find(view)
@@ -89,8 +100,9 @@ class Settings(Generic[T]):
         if self._stays is not None:
             ctx = completed(ctx, self._members, None if before is None else self._stays(before))
         settings = await self._make(ctx, view, before)
+        warnings = insecure.accept(self._risks(settings))
         view.put(self._path, msgspec.msgpack.encode(settings))
-        return Response()
+        return Response(warnings=warnings)
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         view.delete(self._path)

@@ -22,13 +22,14 @@ import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import check_url
+from holdfast.auth.common.http_client import check_http_url
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.auth.gcp import instances as gcp_instances
 from holdfast.auth.gcp.instances import Credentials
+from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -154,7 +155,9 @@ class GcpMethod:
         return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report stored roles that would fail validation if they were written now."""
+        """Report insecure settings, and stored roles that would fail validation if they were written now."""
+        for finding in await _SETTINGS.diagnose(view):
+            yield finding
         async for name, role in stored_records(view, "roles", Role):
             for finding in revalidate(f"role/{name}", _check_role, role):
                 yield finding
@@ -343,7 +346,7 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:  
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     custom_endpoint = ctx.data["custom_endpoint"]
     places = {
-        name: check_url(custom_endpoint[name], "custom_endpoint").rstrip("/")
+        name: check_http_url(custom_endpoint[name], "custom_endpoint").rstrip("/")
         for name in custom_endpoint
         if custom_endpoint[name]
     }
@@ -383,6 +386,7 @@ _SETTINGS = Settings(
     _config_response,
     help="Configure the Google API endpoints, the credentials and the entity aliases.",
     stays=_stays,
+    risks=lambda config: url_risks("custom_endpoint", config.api, config.compute),
 )
 
 

@@ -17,7 +17,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import LOOPBACK, check_url, fetch_json, split
+from holdfast.auth.common.http_client import LOOPBACK, fetch_json, split
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
@@ -93,7 +93,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         "code_challenge": challenge.decode(),
         "code_challenge_method": "S256",
     }
-    url = check_url(str(discovery.get("authorization_endpoint", "")), "oidc_discovery_url")
+    url = key_source.check_discovered_url(str(discovery.get("authorization_endpoint", "")), config.discovery_url)
     return f"{url}{'&' if split(url, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
 
 
@@ -140,7 +140,7 @@ async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, 
         "client_id": config.client_id,
     }
     url = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
-    check_url(url, "oidc_discovery_url")
+    key_source.check_discovered_url(url, config.discovery_url)
     id_token = (await ctx.compute(post_form, url, config, tuple(body.items()))).get("id_token")
     if not isinstance(id_token, str):
         raise LoginRejected("the provider returned no ID token for the authorization code")

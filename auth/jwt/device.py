@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import check_url
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
@@ -51,7 +50,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         raise Unavailable(
             "the provider returned no device code: check that it allows the device flow for this client"
         ) from None
-    url = check_url(presented[0], "oidc_discovery_url")
+    url = key_source.check_discovered_url(presented[0], config.discovery_url)
     sealed = browser.sealed(ctx, config, state)
     return {"auth_url": url, "user_code": presented[1], "poll_interval": str(every_s), "state": sealed}
 
@@ -77,4 +76,4 @@ async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name
     url = str((await key_source.fetch_discovery_document(ctx, view, config)).get(name, ""))
     if not url:
         raise Unavailable(f"the provider has no {name}, so it does not support the device flow")
-    return check_url(url, "oidc_discovery_url")
+    return key_source.check_discovered_url(url, config.discovery_url)

@@ -17,7 +17,7 @@ import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import check_url, trust_of
+from holdfast.auth.common.http_client import check_http_url, trust_of
 from holdfast.auth.common.jwt_claims import ALGORITHMS, Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.records import RecordWithWarnings
@@ -25,6 +25,7 @@ from holdfast.auth.common.rejections import LoginRejected, check_network, login_
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.auth.jwt import browser, device
+from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -197,9 +198,12 @@ class JwtMethod:
             ),
         )
 
-    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report stored roles that would fail validation, or cause a warning, if they were written now."""
-        return _ROLES.diagnose(view)
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings, and stored roles that would now fail validation or cause a warning."""
+        for finding in await _SETTINGS.diagnose(view):
+            yield finding
+        async for finding in _ROLES.diagnose(view):
+            yield finding
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
@@ -372,7 +376,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
         raise InvalidArgument("oidc_client_id requires oidc_discovery_url", field="oidc_discovery_url")
     view.delete("keys")
     if not config.public_keys:  # fail now instead of at every login
-        check_url(config.jwks_url or config.discovery_url, sources[0])
+        check_http_url(config.jwks_url or config.discovery_url, sources[0])
         trust_of(config.ca_pem, "oidc_discovery_ca_pem" if config.discovery_url else "jwks_ca_pem")
         keys = await ctx.compute(key_source.fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
         fetched = key_source.Fetched(keys=keys, at=int(ctx.now.timestamp()))
@@ -437,6 +441,7 @@ _SETTINGS = Settings(
     _config_response,
     help="Configure the keys that verify JWTs, and the OIDC client.",
     default=Config(),
+    risks=lambda config: url_risks("jwks_url", config.jwks_url) + url_risks("oidc_discovery_url", config.discovery_url),
     asks_outside=True,
 )
 _config = _SETTINGS.load

@@ -77,14 +77,16 @@ async def issue(
     random_bytes: Callable[[int], bytes],
     batch: BatchTokens,
     system_s: int,
+    default_s: int = 0,
 ) -> tuple[TokenEntry, dict[str, Any], tuple[str, ...]]:
     """Create a login's token. Return its entry, Vault's `auth` block and any warnings.
 
     entity_id, identity_policies: the result of `resolve_entity`. system_s: the system's maximum TTL.
+    default_s: the system's default TTL; 0 if unset.
     """
     mount, scope = at.mount, at.scope
     type_ = _type(login, mount)
-    ttl_s, warnings = _ttl(login, mount, system_s)
+    ttl_s, warnings = _ttl(login, mount, system_s, default_s)
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
     entry = TokenEntry(
         accessor="" if type_ is TokenType.BATCH else store.new_accessor(random_bytes),
@@ -132,9 +134,9 @@ def _max_ttl_s(login: Login, mount: Mount, system_s: int) -> int:
     return min(login.max_ttl_s or bound_s, bound_s)
 
 
-def _ttl(login: Login, mount: Mount, system_s: int) -> tuple[int, tuple[str, ...]]:
+def _ttl(login: Login, mount: Mount, system_s: int, default_s: int) -> tuple[int, tuple[str, ...]]:
     """Return the initial TTL and any warning about capping it."""
-    requested_s = login.period_s or login.ttl_s or mount.config.default_lease_ttl_s or DEFAULT_TTL_S
+    requested_s = login.period_s or login.ttl_s or mount.config.default_lease_ttl_s or default_s or DEFAULT_TTL_S
     longest_s = smaller(_max_ttl_s(login, mount, system_s), login.explicit_max_ttl_s)
     if (login.ttl_s or login.period_s) and requested_s > longest_s:
         return longest_s, (f"the ttl was capped at the maximum of {longest_s} s",)

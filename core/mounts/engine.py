@@ -281,7 +281,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     path, settings = _parse_target(ctx)
     mount = _TOKEN if path == TOKEN_PATH else _get_mount(await mount_table_in(view), path)
     if settings:
-        config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s)
+        config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s, ctx.default_ttl_s)
         return Response(data={"description": mount.description, "options": mount.options or None, **config})
     return Response(data=_to_response(mount))
 

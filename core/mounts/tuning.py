@@ -154,12 +154,13 @@ def to_response(config: MountConfig) -> dict[str, Any]:
     return settings | ({"token_type": config.token_type} if config.token_type else {})
 
 
-def effective_settings(config: MountConfig, system_s: int) -> dict[str, Any]:
-    """Return the settings as `tune` reports them, with the effective TTLs."""
+def effective_settings(config: MountConfig, system_s: int, default_s: int = 0) -> dict[str, Any]:
+    """Return the settings as `tune` reports them, with the effective TTLs. default_s: the system's default TTL."""
     settings = to_response(config)
     settings |= settings.pop("user_lockout_config", {})  # as in Vault, they are not nested here
     return settings | {
-        "default_lease_ttl": config.default_lease_ttl_s or min(system_s, config.max_lease_ttl_s or system_s),
+        "default_lease_ttl": config.default_lease_ttl_s
+        or min(default_s or system_s, config.max_lease_ttl_s or system_s),
         "max_lease_ttl": config.max_lease_ttl_s or system_s,
     }
 

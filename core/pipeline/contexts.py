@@ -36,6 +36,7 @@ class Contexts:
         unauthenticated: WorkerPool,
         runtime: Runtime,
         longest_ttl_s: int = LONGEST_TTL_S,
+        default_ttl_s: int = 0,
     ) -> None:
         self.effects = effects
         self._workers = workers
@@ -43,6 +44,7 @@ class Contexts:
         self._unauthenticated = unauthenticated
         self._runtime = runtime
         self._longest_ttl_s = longest_ttl_s
+        self._default_ttl_s = default_ttl_s
 
     def of(
         self,
@@ -80,7 +82,8 @@ class Contexts:
             elsewhere=elsewhere,
             make_password=partial(generate_password, txn, call.namespace_path.scope, self._runtime.random_bytes),
             longest_ttl_s=self._longest_ttl_s,
-            mount_ttl_s=route.mount.config.default_lease_ttl_s if route.mount else 0,
+            default_ttl_s=self._default_ttl_s,
+            mount_ttl_s=(route.mount.config.default_lease_ttl_s if route.mount else 0) or self._default_ttl_s,
             mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
         )
 

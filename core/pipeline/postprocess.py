@@ -57,7 +57,7 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
     if mount is None or mount.kind is not Kind.SECRET:
         raise FailedPrecondition("only mounted secrets engines can issue leases")
     max_ttl_s = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
-    ttl_s = max(1, lifetime_s(lease.ttl_s, mount.config.default_lease_ttl_s or max_ttl_s, max_ttl_s))
+    ttl_s = max(1, lifetime_s(lease.ttl_s, ctx.mount_ttl_s or max_ttl_s, max_ttl_s))
     tokens = tokens_prefix(admitted.known.scope)
     holder = admitted.known.entry
     # A batch token expires at its own expiry time, or with its parent token if it has one.
@@ -206,6 +206,7 @@ class Postprocessor:
             random_bytes=random_bytes,
             batch=self._batch,
             system_s=context.longest_ttl_s,
+            default_s=context.default_ttl_s,
         )
         return msgspec.structs.replace(
             response, login=None, login_at=None, auth=auth, warnings=(*response.warnings, *warnings)

@@ -173,7 +173,9 @@ class HandlerContext(msgspec.Struct, frozen=True):
     effects: the effects that the operation declares.
     check_effect: implements `authorize` and `permits`; None outside a node, where only `allows` is consulted.
     longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
-    mount_ttl_s, mount_max_ttl_s: the mount's default and maximum TTL in seconds; 0 if unset.
+    default_ttl_s: the system's default TTL in seconds; 0 if unset.
+    mount_ttl_s: the default TTL in seconds: the mount's, else the system's; 0 if neither is set.
+    mount_max_ttl_s: the mount's maximum TTL in seconds; 0 if unset.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
     vault_api: whether the request came through Vault's HTTP API, where some defaults differ from those of gRPC.
     """
@@ -203,6 +205,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     vault_api: bool = False
     effects: Sequence[RouteEffect] = ()
     check_effect: CheckEffect | None = None
+    default_ttl_s: int = 0
 
     async def authorize(
         self,

@@ -6,10 +6,11 @@ must still load, and must fail closed where it is a restriction.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
+from holdfast.common import insecure
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import scan_tree
@@ -60,3 +61,10 @@ def revalidate(path: str, validate: Callable[[R], object], record: R) -> list[Fi
         remedy = f"write it again with a valid {error.field}" if error.field else "write it again with valid values"
         return [Finding(path, error.message, remedy, invalid=True)]
     return []
+
+
+def risk_findings(path: str, risks: Iterable[insecure.Risk]) -> list[Finding]:
+    """Return a finding for each insecure setting of a stored object. They are failures if this node forbids them."""
+    forbidden = insecure.is_forbidden()
+    effect = f"; {insecure.FORBIDDEN}, so it refuses to use the setting" if forbidden else ""
+    return [Finding(path, risk.problem + effect, risk.remedy, invalid=forbidden) for risk in risks]

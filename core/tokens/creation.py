@@ -168,7 +168,7 @@ def _entry(
         bound = role.token_bound_cidrs or bound
     policies = _policies(ctx, parent, role)
     requested_s = data["ttl"] or data["lease"]
-    ttl_s, warnings = _ttl(requested_s, period_s, explicit_s, ctx.longest_ttl_s, root=ROOT_POLICY in policies)
+    ttl_s, warnings = _ttl(ctx, requested_s, period_s, explicit_s, root=ROOT_POLICY in policies)
     if ROOT_POLICY in policies and parent.entry.ttl_s and not ttl_s:
         raise InvalidArgument("an expiring token cannot create a non-expiring root token: specify a ttl", field="ttl")
     type_ = _type(ctx, role)
@@ -249,14 +249,16 @@ def _policies(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole |
     return tuple(sorted(chosen | ({DEFAULT_POLICY} if default else set())))
 
 
-def _ttl(requested_s: int, period_s: int, explicit_s: int, system_s: int, *, root: bool) -> tuple[int, tuple[str, ...]]:
+def _ttl(
+    ctx: HandlerContext, requested_s: int, period_s: int, explicit_s: int, *, root: bool
+) -> tuple[int, tuple[str, ...]]:
     """Return the initial TTL and any warning about capping it."""
     if root and not requested_s and not period_s and not explicit_s:
         return 0, ()
-    target_s = period_s or requested_s or DEFAULT_TTL_S
+    target_s = period_s or requested_s or ctx.default_ttl_s or DEFAULT_TTL_S
     bounds = [explicit_s] if explicit_s else []
     if not period_s:
-        bounds.append(system_s)
+        bounds.append(ctx.longest_ttl_s)
     max_s = min(bounds, default=target_s)
     if requested_s and not period_s and requested_s > max_s:
         return max_s, (f"the ttl was capped at the maximum of {max_s} s",)

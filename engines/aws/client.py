@@ -20,7 +20,9 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.common.aws_regions import iam_region
+from holdfast.common.insecure import url_risks
 from holdfast.common.tls import describe_failure
+from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
@@ -253,6 +255,7 @@ def _client(service: str, root: RootConfig, until: Deadline) -> Any:
 
     left_s = until.remaining_s()
     endpoint = root.iam_endpoint if service == "iam" else root.sts_endpoint
+    enforce_before_connecting(url_risks(f"{service}_endpoint", endpoint))
     region = (root.sts_region if service == "sts" else "") or root.region
     key_id, secret = (root.retired, root.retired_secret) if root.retired_secret else (root.access_key, root.secret_key)
     config = Config(

@@ -5,11 +5,12 @@ The AWS client is in `client.py`, root key rotation in `rotate_root.py` and stat
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Act,
     Duration,
@@ -26,10 +27,11 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
-from holdfast.core.plugin.helpers.http_json import check_url
+from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
@@ -208,10 +210,7 @@ class AwsEngine:
             root = msgspec.structs.replace(root, changing=0, retired="", retired_secret="")
         if bool(root.access_key) != bool(root.secret_key):
             raise InvalidArgument("send both access_key and secret_key, or neither", field="secret_key")
-        for name in ("iam_endpoint", "sts_endpoint", "sts_fallback_endpoints"):
-            urls = getattr(root, name)
-            for url in urls if isinstance(urls, tuple) else (urls,):
-                _ = url and check_url(url, name)
+        warnings = insecure.accept(_endpoint_risks(root))
         if len(root.sts_fallback_endpoints) != len(root.sts_fallback_regions):
             raise InvalidArgument(
                 "sts_fallback_regions must have one region for each of sts_fallback_endpoints",
@@ -221,7 +220,13 @@ class AwsEngine:
             for kind in (USER, SESSION):
                 usernames.check(root.username_template, _template_variables("role", kind))
         save(view, f"{CONFIG}/{ROOT}", root)
-        return Response()
+        return Response(warnings=warnings)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings."""
+        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+        for finding in risk_findings("config/root", _endpoint_risks(root)):
+            yield finding
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the lease configuration in Vault's format."""
@@ -342,6 +347,20 @@ class AwsEngine:
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         removal = self._threads(self._cloud.remove_user, root, name, Deadline(ACT_S / 2))
         await succeeds(removal, context, view, USERS, name, failure="removal_failed")
+
+
+def _endpoint_risks(root: RootConfig) -> list[insecure.Risk]:
+    """Return a risk for each endpoint parameter without TLS. Raises InvalidArgument for an invalid URL."""
+    endpoints = {
+        "iam_endpoint": (root.iam_endpoint,),
+        "sts_endpoint": (root.sts_endpoint,),
+        "sts_fallback_endpoints": root.sts_fallback_endpoints,
+    }
+    return [
+        risk
+        for name, urls in endpoints.items()
+        for risk in insecure.url_risks(name, *(check_http_url(url, name) for url in urls if url))
+    ]
 
 
 def _template_variables(role: str, kind: str) -> Mapping[str, str]:

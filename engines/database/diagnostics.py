@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.diagnostics import Finding, stored_records
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.engines.database.drivers import Connections, is_allowed
 from holdfast.engines.database.records import CONFIG, STATIC, Config, StaticRole, find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -14,7 +14,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 async def diagnose_mount(connections: Connections, view: StorageView) -> AsyncIterator[Finding]:
     """Yield the findings of one mount."""
     async for name, stored in stored_records(view, CONFIG, Config):
-        if finding := await _diagnose_connection(connections, f"{CONFIG}/{name}", stored):
+        for finding in await _diagnose_connection(connections, f"{CONFIG}/{name}", stored):
             yield finding
     async for name, role in stored_records(view, STATIC, StaticRole):
         config = await find(view, CONFIG, role.db_name, Config)
@@ -28,17 +28,10 @@ async def diagnose_mount(connections: Connections, view: StorageView) -> AsyncIt
             )
 
 
-async def _diagnose_connection(connections: Connections, path: str, config: Config) -> Finding | None:
+async def _diagnose_connection(connections: Connections, path: str, config: Config) -> list[Finding]:
     try:
-        verified = (await connections.driver(config.plugin_name)).verifies_server(config.target)
+        return risk_findings(path, await connections.risks(config))
     except InvalidArgument as error:
-        return Finding(path, error.message, f"write it again with a valid {error.field}", invalid=True)
+        return [Finding(path, error.message, f"write it again with a valid {error.field}", invalid=True)]
     except FailedPrecondition as error:
-        return Finding(path, error.message, "install the databases extra")
-    if verified:
-        return None
-    return Finding(
-        path,
-        "the database server's certificate is not verified, so a man-in-the-middle could read passwords",
-        "set tls_ca, even if you did so before: Holdfast 0.2 and earlier did not store that parameter",
-    )
+        return [Finding(path, error.message, "install the databases extra")]

@@ -8,7 +8,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from importlib import import_module
 from weakref import WeakValueDictionary
 
+from holdfast.common import insecure
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.driver import Driver, Revocation, Target
 from holdfast.engines.database.records import SCRAM, Config
@@ -60,6 +62,14 @@ class Connections:
         self._drivers[plugin_name] = driver
         return driver
 
+    async def risks(self, config: Config) -> list[insecure.Risk]:
+        """Return a connection's insecure settings. Raises as `driver` and `Driver.check` do."""
+        if (await self.driver(config.plugin_name)).verifies_server(config.target):
+            return []
+        problem = "the database server's certificate is not verified, so a man-in-the-middle could read passwords"
+        remedy = "set tls_ca, even if you did so before: Holdfast 0.2 and earlier did not store that parameter"
+        return [insecure.Risk("tls_ca", problem, remedy)]
+
     async def encode_password(self, config: Config, password: str) -> str:
         """Return the value of {{password}} in statements. Raises InvalidArgument."""
         if config.password_authentication != SCRAM:
@@ -90,10 +100,12 @@ class Connections:
 
     @contextlib.asynccontextmanager
     async def _slot(self, config: Config, until: Deadline, *, reserve: bool = False) -> AsyncIterator[None]:
-        """Hold one of the database's connection slots. Raises NothingDone if none becomes free in time.
+        """Hold one of the database's connection slots. Raises NothingDone if it is forbidden or none becomes free.
 
         reserve: use a limit that is one below the configured limit, so that one connection remains for revocations.
         """
+        if insecure.is_forbidden():
+            enforce_before_connecting(await self.risks(config))
         limit = config.max_open_connections or CONNECTIONS_MAX
         semaphore = self._slots.setdefault(
             (config.connection_url, limit, reserve), asyncio.Semaphore(max(1, limit - 1) if reserve else limit)

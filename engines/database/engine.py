@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Act,
     Boolean,
@@ -275,16 +276,17 @@ class DatabaseEngine:
             (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
         if after.username_template:
             usernames.check(after.username_template)
+        warnings = insecure.accept(await self._connections.risks(after))
         if not after.verify_connection:
             save(view, CONFIG, name, after)
-            return Response()
+            return Response(warnings=warnings)
 
         async def record(view: StorageView) -> None:
             if await find(view, CONFIG, name, Config) != before:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
-        return Response(act=Act(do=self._tried(after), record=record))
+        return Response(act=Act(do=self._tried(after), record=record), warnings=warnings)
 
     async def reset(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Verify the configuration with a new connection. Idle connections are closed soon anyway, so none needs a

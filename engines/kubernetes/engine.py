@@ -7,11 +7,12 @@ roles/<name>   the service accounts for which tokens are issued (`Role`)
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Act,
     Boolean,
@@ -27,10 +28,11 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
-from holdfast.core.plugin.helpers.http_json import check_url, trust_of
+from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import LeaseContext
@@ -191,7 +193,7 @@ class KubernetesEngine:
         names = ("kubernetes_host", "kubernetes_ca_cert")
         before = await find(view, CONFIG, Config)
         ctx = completed(ctx, _CONFIG, {name: getattr(before, name) for name in names} if before else None)
-        host = check_url(ctx.data["kubernetes_host"].strip(), "kubernetes_host")
+        host = check_http_url(ctx.data["kubernetes_host"].strip(), "kubernetes_host")
         trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
         token = ctx.data["service_account_jwt"]
         if not token and before is not None:
@@ -206,9 +208,15 @@ class KubernetesEngine:
                 "service_account_jwt is missing: the credentials of the node's own pod are never used",
                 field="service_account_jwt",
             )
-        ca_pem = ctx.data["kubernetes_ca_cert"]
+        ca_pem, warnings = ctx.data["kubernetes_ca_cert"], insecure.accept(insecure.url_risks("kubernetes_host", host))
         save(view, CONFIG, Config(kubernetes_host=host, kubernetes_ca_cert=ca_pem, service_account_jwt=token.strip()))
-        return Response()
+        return Response(warnings=warnings)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings."""
+        if (config := await find(view, CONFIG, Config)) is not None:
+            for finding in risk_findings("config", insecure.url_risks("kubernetes_host", config.kubernetes_host)):
+                yield finding
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Delete the configuration, if it exists."""

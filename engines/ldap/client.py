@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, cast
 
 from holdfast.common.tls import describe_failure
+from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.helpers.ldap import open_connection
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.ldap.ldif import Step
@@ -180,6 +181,7 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
                 "ldap3 is not installed on this node: run pip install 'holdfast-secrets[ldap]' on every node"
             )
         ) from None
+    enforce_before_connecting(config.risks())
     failure: HoldfastError = Unavailable("no directory URL is configured")
     for url in config.urls():
         for password in config.passwords:

@@ -6,11 +6,12 @@ The LDAP client is in `client.py`, static roles in `static_creds.py` and service
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Act,
     Boolean,
@@ -26,6 +27,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
@@ -78,7 +80,6 @@ _CONFIG: Mapping[str, Field] = {
     "upndomain": Text("The domain of user principal names, as in NAME@DOMAIN."),
     "schema": Text("The LDAP schema of the directory.", choices=SCHEMAS),
     "starttls": Boolean("Encrypt ldap:// connections with StartTLS.", default=False),
-    "insecure_tls": Boolean("Must be false: a man-in-the-middle would learn every password.", default=False),
     "certificate": Text(
         "The CA certificates to trust, in PEM. If empty, the system's CAs are used.", bytes_max=64 * 1024
     ),
@@ -208,18 +209,21 @@ class LdapEngine:
         for required, value in (("url", ctx.data["url"]), ("binddn", ctx.data["binddn"]), ("bindpass", password)):
             if not value:
                 raise InvalidArgument(f"{required} is missing", field=required)
-        if ctx.data["insecure_tls"]:
-            raise InvalidArgument(
-                "insecure_tls must be false: set certificate to the directory's CA instead", field="insecure_tls"
-            )
         config = Config(**{**parameters, "schema": parameters["schema"] or SCHEMAS[0]}, password=password)
         if before is not None and same_login:  # the pending password may already be in effect
             config = msgspec.structs.replace(config, next_password=before.next_password)
         config.check()
         trust_of(config.certificate, "certificate")
         await check_feature_level(view, config, _SINCE_0_3)
+        warnings = insecure.accept(config.risks())
         save(view, f"{CONFIG}/{ROOT}", config)
-        return Response()
+        return Response(warnings=warnings)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings."""
+        config = await find(view, f"{CONFIG}/{ROOT}", Config)
+        for finding in risk_findings("config", config.risks() if config else ()):
+            yield finding
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Delete the configuration. Leases cannot be revoked until the engine is configured again."""

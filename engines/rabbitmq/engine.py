@@ -7,13 +7,13 @@ roles/<name>        the tags and permissions of dynamic users (`Role`)
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
 import msgspec
 
-from holdfast.common import json_codec
+from holdfast.common import insecure, json_codec
 from holdfast.core.plugin import (
     Act,
     Boolean,
@@ -28,10 +28,11 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
-from holdfast.core.plugin.helpers.http_json import check_url, trust_of
+from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Threads
@@ -155,13 +156,14 @@ class RabbitmqEngine:
         parameters = dict(ctx.data)
         verify = parameters.pop("verify_connection")
         connection = Connection(**parameters)
-        check_url(connection.connection_uri, "connection_uri")
+        check_http_url(connection.connection_uri, "connection_uri")
+        warnings = insecure.accept(insecure.url_risks("connection_uri", connection.connection_uri))
         trust_of(connection.certificate, "certificate")
         if connection.username_template:
             usernames.check(connection.username_template)
         if not verify:
             save(view, CONNECTION, connection)
-            return Response()
+            return Response(warnings=warnings)
 
         async def do(context: ActContext) -> None:
             await self._threads(self._broker.check, connection, context.until)
@@ -169,7 +171,14 @@ class RabbitmqEngine:
         async def record(view: StorageView) -> None:
             save(view, CONNECTION, connection)
 
-        return Response(act=Act(do=do, record=record))
+        return Response(act=Act(do=do, record=record), warnings=warnings)
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report insecure settings."""
+        if (connection := await find(view, CONNECTION, Connection)) is not None:
+            risks = insecure.url_risks("connection_uri", connection.connection_uri)
+            for finding in risk_findings("config/connection", risks):
+                yield finding
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the lease configuration, in seconds."""

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat,
 from cryptography.x509.oid import NameOID
 
 from holdfast.server.certificate_reload import EXPIRY_WARNING
-from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, parse_address
+from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate, parse_address
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.peer_certificates import check_secret
 from holdfast.server.pki import issued_by
@@ -32,6 +32,8 @@ def check_certificates(context: Context) -> Iterator[Finding]:
         if section == "cluster" and config.cluster.secret_file:
             yield check_cluster_secret(config)
             continue
+        if issues_own_certificate(config, tls):
+            continue
         certificate = _load(tls.cert_file)
         if isinstance(certificate, str):
             yield failed(
@@ -39,7 +41,8 @@ def check_certificates(context: Context) -> Iterator[Finding]:
             )
             continue
         yield check_key(section, tls, certificate)
-        yield check_chain(section, tls)
+        if section == "cluster" or tls.ca_file != tls.cert_file:  # otherwise the configuration names no CA
+            yield check_chain(section, tls)
         yield check_validity(section, certificate, context.now_s())
         if section == "cluster":
             yield check_name(certificate, config.node_id)

@@ -106,7 +106,8 @@ class Context:
         return {peer.node_id: self._ask(peer.api_address) for peer in self.peers}
 
     def _ask(self, address: str) -> NodeStatus:
-        return ask(address, ca_file=Path(self.config.api.tls.ca_file), now_s=self.now_s, timeout_s=self.timeout_s)
+        ca_file = None if self.config.api.tls_disable else Path(self.config.api.tls.ca_file)
+        return ask(address, ca_file=ca_file, now_s=self.now_s, timeout_s=self.timeout_s)
 
 
 Check = Callable[[Context], Iterator[Finding]]

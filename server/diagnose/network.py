@@ -97,7 +97,11 @@ def check_peers(context: Context) -> Iterator[Finding]:
     for peer in context.peers:
         findings = (
             check_peer(peer, contexts.clients[Kind.CALL], context.timeout_s, join=not context.running),
-            check_client_port(peer, Path(config.api.tls.ca_file), context.timeout_s),
+            *(
+                []
+                if config.api.tls_disable
+                else [check_client_port(peer, Path(config.api.tls.ca_file), context.timeout_s)]
+            ),
         )
         for finding in findings:
             early = finding.unreached and not context.started_before

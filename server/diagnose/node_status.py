@@ -39,13 +39,15 @@ class NodeStatus:
     replication: Mapping[str, Any] = field(default_factory=dict)
 
 
-def ask(address: str, *, ca_file: Path, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
-    """Query Health and SealStatus of the node at host:port."""
+def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
+    """Query Health and SealStatus of the node at host:port. ca_file: None for a listener without TLS."""
     try:
-        credentials = grpc.ssl_channel_credentials(ca_file.read_bytes())
+        credentials = None if ca_file is None else grpc.ssl_channel_credentials(ca_file.read_bytes())
     except OSError as error:
         return NodeStatus(problem=f"the CA {ca_file} cannot be read: {error.strerror}")
-    with grpc.secure_channel(address, credentials) as channel:
+    with (
+        grpc.insecure_channel(address) if credentials is None else grpc.secure_channel(address, credentials) as channel
+    ):
         stub = SysServiceStub(channel)
         try:
             seal = stub.SealStatus(sys_pb2.SealStatusRequest(), timeout=timeout_s, wait_for_ready=True)

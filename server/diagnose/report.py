@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -15,11 +15,20 @@ from holdfast.server.config_file import load
 from holdfast.server.diagnose.certificates import check_certificates
 from holdfast.server.diagnose.cluster import check_clocks, check_replication, check_seals
 from holdfast.server.diagnose.data_folder import check_data_folder
-from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed
+from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
 from holdfast.server.diagnose.host import check_host
 from holdfast.server.diagnose.network import check_names, check_peers, check_ports
+from holdfast.server.risks import node_risks
+
+
+def check_insecure_settings(context: Context) -> Iterator[Finding]:
+    """Warn about each insecure setting of the configuration file."""
+    for risk in node_risks(context.config):
+        yield warned(f"insecure.{risk.field}", risk.problem, risk.remedy)
+
 
 CHECKS: tuple[Check, ...] = (
+    check_insecure_settings,
     check_certificates,
     check_data_folder,
     check_names,

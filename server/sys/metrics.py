@@ -16,7 +16,7 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Entry
 from holdfast.proto.errors import NotFound
-from holdfast.server.config import NodeConfig, longest_ttl_s
+from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import sys_mount
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 
@@ -129,12 +129,13 @@ class ObservingPaths:
         config = self._config
         return Response(
             data={
-                "api_addr": f"https://{config.api.advertise}",
+                "api_addr": config.api.url,
                 "cluster_addr": f"https://{config.cluster.advertise}",
                 "cluster_name": config.cluster_name,
                 "listeners": [{"type": "tcp", "config": {"address": config.api.bind}}],
                 "log_format": config.log.format,
                 "log_level": config.log.level,
+                "default_lease_ttl": default_ttl_s(config),
                 "max_lease_ttl": longest_ttl_s(config),
                 "seals": [{"type": "shamir"}, *({"name": name} for name in config.seal.providers)],
                 "storage": {"type": "raft", "cluster_addr": f"https://{config.cluster.advertise}"},

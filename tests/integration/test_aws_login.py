@@ -313,6 +313,6 @@ async def test_what_cannot_work_is_refused_and_keys_are_not_shown(amazon: Amazon
         with pytest.raises(InvalidArgument) as wrong:
             await bind(node, "other", **role)
         assert wrong.value.field == field
-    for config in ({"sts_endpoint": "http://sts.example.com"}, {"use_sts_region_from_client": True}):
+    for config in ({"sts_endpoint": "ftp://sts.example.com"}, {"use_sts_region_from_client": True}):
         with pytest.raises(InvalidArgument):
             await node.ask("update", "auth/aws/config/client", config)

@@ -124,9 +124,10 @@ async def test_what_is_wrong_with_the_directory_is_said_without_a_password(direc
     other = searching(directory, url=directory.secure)  # whose certificate nobody here trusts
     with pytest.raises(Unavailable, match="cannot be reached"):
         await login(await node_with(other), "ada")
+    assert (await login(await node_with({**other, "insecure_tls": True}), "ada"))["client_token"]
     shown = await node.ask("read", "auth/ldap/config")
     assert "not that" not in repr(shown)
-    for config in ({"url": "ldap://ldap.example.com"}, {"url": "http://x"}, {"insecure_tls": True}, {"userdn": ""}):
+    for config in ({"url": "http://x"}, {"userdn": ""}):
         with pytest.raises(InvalidArgument):
             await node.ask("update", "auth/ldap/config", searching(directory, **config))
 

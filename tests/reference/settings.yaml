@@ -2,9 +2,9 @@
 node_id: The node's name, which must be the common name of its certificate. Lower-case letters, digits and inner hyphens; at most 63 characters.
 data_dir: The directory for the Raft log and the stored data.
 api.bind: The `host:port` on which the node listens for clients.
-api.tls.cert_file: The PEM certificate of the client port.
+api.tls.cert_file: The PEM certificate of the client port. `api.tls` may be omitted if no listener needs it.
 api.tls.key_file: The PEM private key of the client port.
-api.tls.ca_file: The PEM certificate of the CA that issued `api.tls.cert_file`.
+api.tls.ca_file: The PEM certificate of the CA that issued `api.tls.cert_file`. Defaults to the chain in that file.
 api.advertise: The `host:port` that clients are told to use. Defaults to `api.bind`.
 api.certificate_bind: A second client port, which is then the only one that requests [client certificates](../auth-methods/cert.md).
 api.tls_disable: Serve plain HTTP. Tokens and secrets then cross the network unencrypted.
@@ -70,18 +70,28 @@ seal.on_quorum_return: How the node is unsealed after a quorum loss or a restart
 seal.seal_on_quorum_loss: Whether the node seals itself when it loses the quorum.
 seal.share_with_peers: Whether the node, when unsealed, sends the root key to members that request it. Defaults to true only if `seal.on_quorum_return` is `peers`.
 seal.providers.NAME(transit).token_file: For the [seal provider](../operations/auto-unseal.md) NAME with `type` set to `transit`, a file whose first line is the token.
+seal.providers.NAME(transit).token_env: The name of an environment variable that holds the token.
+seal.providers.NAME(transit).token: The token itself (insecure).
+seal.providers.NAME(transit).renew_token: Whether the node renews the token whenever it unwraps the root key, which every health check does.
+seal.providers.NAME(transit).tls_skip_verify: Whether the transit server's certificate is accepted without verification (insecure).
 seal.providers.NAME(transit).ca_file: The CA of the transit server. Defaults to the system's CAs.
 seal.providers.NAME(transit).address: The address to which the token may be sent, regardless of the provider's replicated parameters.
 seal.providers.NAME(awskms).profile: The profile in AWS's shared configuration files. Credentials come from AWS's default chain.
+seal.providers.NAME(awskms).access_key: The ID of a static access key to use instead of the default chain.
+seal.providers.NAME(awskms).secret_key: The secret of the static access key (insecure).
+seal.providers.NAME(awskms).session_token: The session token of a temporary access key.
+seal.providers.NAME(awskms).endpoint: The KMS endpoint, regardless of the provider's replicated parameters. Required for plain HTTP to another machine (insecure).
 seal.providers.NAME(azurekeyvault).tenant_id: The tenant of the Azure application.
 seal.providers.NAME(azurekeyvault).client_id: The ID of the Azure application or, without tenant_id and secret_file, of a user-assigned managed identity. Without it, Azure's default credential chain is used.
 seal.providers.NAME(azurekeyvault).secret_file: A file whose first line is the application's client secret.
+seal.providers.NAME(azurekeyvault).client_secret: The client secret itself (insecure).
 seal.providers.NAME(azurekeyvault).authority: The login authority, if it is not Microsoft's.
 seal.providers.NAME(azurekeyvault).ca_file: The CA to trust for Azure. Defaults to the system's CAs.
 seal.providers.NAME(gcpckms).credentials_file: A service account key, a workload identity federation configuration, or impersonated or user credentials. Without it, Google's default credential chain is used.
 seal.providers.NAME(pkcs11).module: The path of the vendor's PKCS#11 library.
 seal.providers.NAME(pkcs11).pin_file: A file whose first line is the PIN. Set either this or `pin_env`.
 seal.providers.NAME(pkcs11).pin_env: The name of an environment variable that holds the PIN.
+seal.providers.NAME(pkcs11).pin: The PIN itself (insecure).
 seal.providers.NAME(age).identity_file: An identity file written by `age-keygen`.
 seal.provider_keys: The parameters of seal providers that the leader adds automatically, by provider name.
 seal.provider_check_interval: The time between two health checks of a seal provider; 1s to 1h.
@@ -104,8 +114,11 @@ log.format: The format of log lines.
 chaos.throwaway: Marks a disposable test cluster, whose processes the same user may inspect. It cannot be changed for an existing data directory.
 leases.revocations_per_s: The most lease revocations that the leader starts per second; 1 to 100,000.
 max_lease_ttl: The maximum TTL of tokens and leases whose mount sets none; 1m to 87600h. The leader's value applies.
+default_lease_ttl: The TTL of tokens and leases whose request, role and mount set none; at most `max_lease_ttl`. 0 means the maximum. The leader's value applies.
+insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
 plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
 hsm.module: The path of the PKCS#11 library for [HSM keys](../operations/hsm.md).
+hsm.pin: The PIN itself (insecure).
 hsm.pin_file: A file whose first line is the PIN. Set either this or `hsm.pin_env`.
 hsm.pin_env: The name of an environment variable that holds the PIN.
 hsm.token: The label of the PKCS#11 token; the same on all nodes.

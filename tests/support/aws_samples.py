@@ -68,7 +68,7 @@ AWS = Conformance(
         Sample("read", "config/root", refused=NotFound),
         Sample("update", "config/rotate-root", refused=FailedPrecondition),
         Sample("update", "config/root", {"access_key": "AKIAEXAMPLE"}, refused=InvalidArgument),
-        Sample("update", "config/root", {**_ROOT, "iam_endpoint": "http://iam.example"}, refused=InvalidArgument),
+        Sample("update", "config/root", {**_ROOT, "iam_endpoint": "ftp://iam.example"}, refused=InvalidArgument),
         Sample("update", "config/root", {**_ROOT, "username_template": "always"}, refused=InvalidArgument),
         Sample("update", "config/root", _ROOT),
         Sample("read", "config/root", answers={"access_key": "AKIAEXAMPLE", "region": "us-west-2", "max_retries": -1}),

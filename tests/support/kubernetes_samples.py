@@ -38,7 +38,7 @@ KUBERNETES_TOKENS = Conformance(
     [
         Sample("read", "config", refused=NotFound),
         Sample("read", "check", refused=FailedPrecondition),
-        Sample("update", "config", {**_CONFIG, "kubernetes_host": "http://10.0.0.1"}, refused=InvalidArgument),
+        Sample("update", "config", {**_CONFIG, "kubernetes_host": "10.0.0.1"}, refused=InvalidArgument),
         Sample("update", "config", {"kubernetes_host": "https://10.0.0.1"}, refused=InvalidArgument),
         Sample("update", "config", _CONFIG),
         Sample("read", "config", answers={"kubernetes_host": "https://10.0.0.1:6443", "disable_local_ca_jwt": True}),

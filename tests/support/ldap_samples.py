@@ -57,8 +57,7 @@ LDAP_ACCOUNTS = Conformance(
     [
         Sample("read", "config", refused=NotFound),
         Sample("update", "rotate-root", refused=FailedPrecondition),
-        Sample("update", "config", {**_CONFIG, "url": "ldap://ldap.example.com"}, refused=InvalidArgument),
-        Sample("update", "config", {**_CONFIG, "insecure_tls": True}, refused=InvalidArgument),
+        Sample("update", "config", {**_CONFIG, "url": "http://ldap.example.com"}, refused=InvalidArgument),
         Sample("update", "config", {**_CONFIG, "binddn": ""}, refused=InvalidArgument),
         Sample("update", "config", _CONFIG),
         Sample("read", "config", answers={"schema": "openldap", "userattr": "uid", "starttls": False}),

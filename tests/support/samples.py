@@ -177,7 +177,7 @@ KUBERNETES = Conformance(  # test_kubernetes_login.py asks a real API server
     [
         Sample("read", "config", refused=NotFound),
         Sample("update", "login", {"role": "web", "jwt": "a.b.c"}, refused=FailedPrecondition),
-        Sample("update", "config", {"kubernetes_host": "http://kubernetes.example.com"}, refused=InvalidArgument),
+        Sample("update", "config", {"kubernetes_host": "kubernetes.example.com"}, refused=InvalidArgument),
         Sample("update", "config", {"kubernetes_host": "https://kubernetes.example.com"}),
         Sample("read", "config", answers={"kubernetes_host": "https://kubernetes.example.com"}),
         Sample("update", "role/web", {"bound_service_account_names": "web"}, refused=InvalidArgument),
@@ -216,7 +216,7 @@ AWS = Conformance(  # test_aws_login.py asks moto's server
     AwsMethod,
     [
         Sample("read", "config/client", refused=NotFound),
-        Sample("update", "config/client", {"sts_endpoint": "http://sts.example.com"}, refused=InvalidArgument),
+        Sample("update", "config/client", {"sts_endpoint": "sts.example.com"}, refused=InvalidArgument),
         Sample("update", "config/client", {"sts_endpoint": "http://127.0.0.1:1", "secret_key": _PASSWORD}),
         Sample("read", "config/client", answers={"sts_endpoint": "http://127.0.0.1:1"}),
         Sample("update", "config/identity", {"iam_alias": "unique_id"}),
@@ -276,7 +276,7 @@ GCP = Conformance(  # as above
     [
         Sample("read", "config", refused=NotFound),
         Sample("update", "login", {"role": "web", "jwt": _SHOWN}, refused=FailedPrecondition),
-        Sample("update", "config", {"custom_endpoint": {"api": "http://x"}}, refused=InvalidArgument),
+        Sample("update", "config", {"custom_endpoint": {"api": "ftp://x"}}, refused=InvalidArgument),
         Sample("update", "config", {"custom_endpoint": {"api": "http://127.0.0.1:1"}, "iam_alias": "unique_id"}),
         Sample("read", "config", answers={"iam_alias": "unique_id"}),
         Sample("update", "role/web", {"type": "gce"}, refused=InvalidArgument),
@@ -311,7 +311,7 @@ GITHUB = Conformance(  # test_auth_github.py answers as GitHub's API
         Sample("read", "config", refused=NotFound),
         Sample("update", "login", {"token": _PASSWORD}, refused=InvalidArgument),
         Sample("update", "login", {"token": "ghp_1"}, refused=FailedPrecondition),
-        Sample("update", "config", {"organization": "acme", "base_url": "http://x"}, refused=InvalidArgument),
+        Sample("update", "config", {"organization": "acme", "base_url": "ftp://x"}, refused=InvalidArgument),
         Sample("update", "config", {"organization": "acme", "organization_id": 7, "base_url": "http://127.0.0.1:1"}),
         Sample("read", "config", answers={"organization_id": 7}),
         Sample("update", "map/teams/Dev", {"value": "dev"}),
@@ -353,7 +353,7 @@ LDAP = Conformance(  # test_ldap_login.py asks a real directory
     [
         Sample("read", "config", refused=NotFound),
         Sample("update", "login/ada", {"password": _PASSWORD}, refused=FailedPrecondition),
-        Sample("update", "config", {"url": "ldap://ldap.example.com", "userdn": "dc=example"}, refused=InvalidArgument),
+        Sample("update", "config", {"url": "http://ldap.example.com", "userdn": "dc=example"}, refused=InvalidArgument),
         Sample("update", "config", {"url": "ldaps://127.0.0.1:1", "userdn": "dc=example", "bindpass": _PASSWORD}),
         Sample("read", "config", answers={"userattr": "cn", "starttls": False}),
         Sample("update", "groups/ops", {"policies": "ops"}),

@@ -26,7 +26,7 @@ from holdfast.audit_devices.common.options import tls_context
 from holdfast.auth.common import http_client, ldap_search
 from holdfast.cluster.seal.providers.azurekeyvault import AzureKeyVaultProvider
 from holdfast.cluster.seal.providers.contract import Binding
-from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials
+from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials, TransitCredentials
 from holdfast.cluster.seal.providers.transit import TransitProvider
 from holdfast.core.plugin.helpers import http_json as web
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
@@ -109,8 +109,7 @@ def _transit_seal(port: int, ca: Path) -> None:
         mount="transit",
         key="key",
         namespace="",
-        token_file=_private_file(ca, "token"),
-        ca_file=str(ca),
+        credentials=TransitCredentials(token_file=_private_file(ca, "token"), ca_file=str(ca)),
     ).wrap(b"key", _BINDING)
 
 

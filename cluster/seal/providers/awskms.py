@@ -19,6 +19,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import AwsKmsCredentials
 from holdfast.cluster.seal.providers.urls import check_endpoint
+from holdfast.common.insecure import url_risks
 from holdfast.common.tls import describe_failure
 
 _WRONG_KEY = frozenset({"InvalidCiphertextException", "IncorrectKeyException"})
@@ -47,11 +48,11 @@ _MISCONFIGURED = frozenset(
 class AwsKmsProvider:
     """Wraps keys with one AWS KMS key."""
 
-    def __init__(self, *, key_id: str, region: str, endpoint: str, profile: str) -> None:
+    def __init__(self, *, key_id: str, region: str, endpoint: str, credentials: AwsKmsCredentials) -> None:
         self._key_id = key_id
         self._region = region
         self._endpoint = endpoint
-        self._profile = profile
+        self._credentials = credentials
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
         response = self._call("encrypt", KeyId=self._key_id, Plaintext=key, EncryptionContext=binding.context)
@@ -71,12 +72,18 @@ class AwsKmsProvider:
             raise ProviderError(
                 Health.MISCONFIGURED, "this node lacks boto3: pip install 'holdfast-secrets[aws]'"
             ) from None
+        entry = self._credentials
+        if not entry.endpoint and url_risks("endpoint", self._endpoint):
+            raise ProviderError(Health.MISCONFIGURED, "plain HTTP is used only if node.yaml also names the endpoint")
         try:
-            session = boto3.session.Session(profile_name=self._profile or None)
+            session = boto3.session.Session(profile_name=entry.profile or None)
             client = session.client(
                 "kms",
                 region_name=self._region or None,
-                endpoint_url=self._endpoint or None,
+                endpoint_url=entry.endpoint or self._endpoint or None,
+                aws_access_key_id=entry.access_key or None,
+                aws_secret_access_key=entry.secret_key or None,
+                aws_session_token=entry.session_token or None,
                 config=Config(
                     connect_timeout=SOCKET_TIMEOUT_S,
                     read_timeout=SOCKET_TIMEOUT_S,
@@ -129,7 +136,7 @@ def _open(parameters: Mapping[str, str], credentials: AwsKmsCredentials, spent: 
         key_id=parameters["key_id"],
         region=parameters.get("region", ""),
         endpoint=parameters.get("endpoint", ""),
-        profile=credentials.profile,
+        credentials=credentials,
     )
 
 

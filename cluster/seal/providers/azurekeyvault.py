@@ -105,10 +105,10 @@ class AzureKeyVaultProvider:
         credentials = self._credentials
         if not credentials.client_id:
             return identity.DefaultAzureCredential(exclude_interactive_browser_credential=True, **options)
-        if not credentials.secret_file:
+        if not (credentials.secret_file or credentials.client_secret):
             return identity.ManagedIdentityCredential(client_id=credentials.client_id, **options)
         try:
-            secret = read_secret(file=credentials.secret_file)
+            secret = credentials.client_secret or read_secret(file=credentials.secret_file)
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
         if credentials.authority:  # do not send a custom authority to Microsoft for discovery

@@ -13,7 +13,8 @@ from typing import TypeVar
 
 import msgspec
 
-from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.cluster.seal.providers.urls import check_endpoint, check_https
+from holdfast.common.insecure import Risk, url_risks
 
 _FILE_BYTES_MAX = 64 * 1024
 
@@ -21,24 +22,41 @@ _FILE_BYTES_MAX = 64 * 1024
 class _Entry(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, tag_field="type"):
     """The node.yaml entry with a node's credentials for one auto-unseal provider."""
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__}>"  # an entry may contain a secret
+
 
 class TransitCredentials(_Entry, frozen=True, kw_only=True, tag="transit"):
     """Credentials for a transit provider.
 
-    token_file: holds the token on its first line.
+    token_file, token_env, token: the token, from a file's first line, an environment variable or the entry itself.
+    renew_token: whether the node renews the token each time it unwraps the key, which every health check does.
+    tls_skip_verify: whether the server's certificate is accepted without verification.
     ca_file: CA certificates in PEM; defaults to the system trust store.
-    address: overrides the replicated address, which pins where the token is sent.
+    address: overrides the replicated address, which pins where the token is sent. Required for plain HTTP.
     """
 
-    token_file: str
+    token_file: str = ""
+    token_env: str = ""
+    token: str = ""
+    renew_token: bool = False
+    tls_skip_verify: bool = False
     ca_file: str = ""
     address: str = ""
 
 
 class AwsKmsCredentials(_Entry, frozen=True, kw_only=True, tag="awskms"):
-    """Credentials from the AWS chain (environment, shared files, instance role), optionally with a named profile."""
+    """Credentials from the AWS chain (environment, shared files, instance role), optionally with a named profile.
+
+    access_key, secret_key, session_token: static credentials to use instead of the chain.
+    endpoint: overrides the replicated endpoint. Required for plain HTTP to another machine.
+    """
 
     profile: str = ""
+    access_key: str = ""
+    secret_key: str = ""
+    session_token: str = ""
+    endpoint: str = ""
 
 
 class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyvault"):
@@ -47,6 +65,7 @@ class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyv
     tenant_id, client_id, secret_file: an application, with its secret on the file's first line. `client_id` alone
         names a user-assigned managed identity. Without `client_id`, Azure's default chain is used (environment,
         workload and managed identity, Azure CLI).
+    client_secret: the application's secret itself, instead of `secret_file`.
     authority: a login endpoint other than Microsoft's.
     ca_file: CA certificates in PEM; defaults to the system trust store.
     """
@@ -54,6 +73,7 @@ class AzureKeyVaultCredentials(_Entry, frozen=True, kw_only=True, tag="azurekeyv
     tenant_id: str = ""
     client_id: str = ""
     secret_file: str = ""
+    client_secret: str = ""
     authority: str = ""
     ca_file: str = ""
 
@@ -65,11 +85,12 @@ class GcpCkmsCredentials(_Entry, frozen=True, kw_only=True, tag="gcpckms"):
 
 
 class Pkcs11Credentials(_Entry, frozen=True, kw_only=True, tag="pkcs11"):
-    """The vendor's PKCS#11 library, and the PIN from either a file's first line or an environment variable."""
+    """The vendor's PKCS#11 library, and the PIN from a file's first line, an environment variable or the entry."""
 
     module: str
     pin_file: str = ""
     pin_env: str = ""
+    pin: str = ""
 
 
 class AgeCredentials(_Entry, frozen=True, kw_only=True, tag="age"):
@@ -103,23 +124,47 @@ def with_paths_from(credentials: Entry, folder: Path) -> Entry:
 
 def problems(credentials: Credentials) -> list[tuple[str, str]]:
     """Return (field, problem) for each validation error in an entry."""
-    required = ("token_file", "module", "identity_file")
+    required = ("module", "identity_file")
     errors = [(name, "must not be empty") for name in required if getattr(credentials, name, None) == ""]
-    if isinstance(credentials, Pkcs11Credentials) and bool(credentials.pin_file) == bool(credentials.pin_env):
-        errors.append(("pin_file", "set exactly one of pin_file and pin_env"))
+    for kind, name in ((Pkcs11Credentials, "pin"), (TransitCredentials, "token")):
+        sources = (f"{name}_file", f"{name}_env", name)
+        if isinstance(credentials, kind) and sum(bool(getattr(credentials, source)) for source in sources) != 1:
+            errors.append((sources[0], f"set exactly one of {sources[0]} and {sources[1]}, or {name} itself"))
+    if isinstance(credentials, AwsKmsCredentials) and bool(credentials.access_key) != bool(credentials.secret_key):
+        errors.append(("secret_key", "set both access_key and secret_key, or neither"))
     if isinstance(credentials, AzureKeyVaultCredentials):
-        fields = (credentials.tenant_id, credentials.client_id, credentials.secret_file)
-        if (credentials.tenant_id or credentials.secret_file) and not all(fields):
+        secret = credentials.secret_file or credentials.client_secret
+        if (credentials.tenant_id or secret) and not (credentials.tenant_id and credentials.client_id and secret):
             errors.append(
                 ("client_id", "set tenant_id, client_id and secret_file, or client_id alone for a managed identity")
             )
-    for name in ("address", "authority"):
+    for name, check in (("address", check_endpoint), ("endpoint", check_endpoint), ("authority", check_https)):
         if address := getattr(credentials, name, ""):
             try:
-                check_https(address)
+                check(address)
             except ValueError as error:
                 errors.append((name, str(error)))
     return errors
+
+
+_INLINE_SECRETS = {
+    TransitCredentials: ("token", "move it to a file, and set token_file"),
+    AwsKmsCredentials: ("secret_key", "use an instance role or a profile"),
+    AzureKeyVaultCredentials: ("client_secret", "move it to a file, and set secret_file"),
+    Pkcs11Credentials: ("pin", "move it to a file, and set pin_file"),
+}
+
+
+def risks(credentials: Credentials) -> list[Risk]:
+    """Return the insecure settings of a valid entry."""
+    found = [risk for name in ("address", "endpoint") for risk in url_risks(name, getattr(credentials, name, ""))]
+    if isinstance(credentials, TransitCredentials) and credentials.tls_skip_verify:
+        problem = "tls_skip_verify lets a man-in-the-middle read the token and the root key"
+        found.append(Risk("tls_skip_verify", problem, "remove it, and name the transit server's CA file"))
+    for kind, (name, remedy) in _INLINE_SECRETS.items():
+        if isinstance(credentials, kind) and getattr(credentials, name):
+            found.append(Risk(name, f"{name} is a secret, and the configuration file contains it", remedy))
+    return found
 
 
 def read_private(name: str) -> str:

@@ -67,7 +67,8 @@ class Pkcs11Token:
 
     def _pin(self) -> str:
         try:
-            pin = read_secret(file=self._credentials.pin_file, variable=self._credentials.pin_env)
+            entry = self._credentials
+            pin = entry.pin or read_secret(file=entry.pin_file, variable=entry.pin_env)
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error), spent=self._spent) from None
         if self._spent and self._digest(pin) == self._spent:

@@ -15,6 +15,7 @@ import json
 import re
 import ssl
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlsplit
 
@@ -28,7 +29,7 @@ from holdfast.cluster.seal.providers.contract import (
     ProviderType,
 )
 from holdfast.cluster.seal.providers.credentials import TransitCredentials, read_secret
-from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.cluster.seal.providers.urls import check_endpoint
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
@@ -42,13 +43,12 @@ _HEADER_VALUE = re.compile(r"[\x21-\x7e]+")
 class TransitProvider:
     """Wraps and unwraps with one transit key."""
 
-    def __init__(self, *, address: str, mount: str, key: str, namespace: str, token_file: str, ca_file: str) -> None:
-        self._address = address
+    def __init__(self, *, address: str, mount: str, key: str, namespace: str, credentials: TransitCredentials) -> None:
+        self._address = credentials.address or address
         self._mount = mount
         self._key = key
         self._namespace = namespace
-        self._token_file = token_file
-        self._ca_file = ca_file
+        self._credentials = credentials
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
         text = self._send("encrypt", {"plaintext": _base64(key), "associated_data": _base64(binding.aad)}, "ciphertext")
@@ -62,6 +62,9 @@ class TransitProvider:
         except UnicodeDecodeError:
             raise ProviderError(Health.WRONG_KEY, "the stored wrapped key is not a transit ciphertext") from None
         text = self._send("decrypt", {"ciphertext": ciphertext, "associated_data": _base64(binding.aad)}, "plaintext")
+        if self._credentials.renew_token:
+            with suppress(ProviderError):  # the key is unwrapped, and the next health check renews again
+                self._post("/v1/auth/token/renew-self", {})
         try:
             return base64.b64decode(text, validate=True)
         except (binascii.Error, ValueError):
@@ -84,9 +87,10 @@ class TransitProvider:
         if self._namespace:
             headers["X-Vault-Namespace"] = self._namespace
         address = urlsplit(self._address)
-        url = (
-            f"https://{address.netloc}{path}" if address.port else f"https://{address.netloc.rstrip(':')}:{_PORT}{path}"
-        )
+        if address.scheme != "https" and not self._credentials.address:  # a replicated address must not bypass ca_file
+            raise ProviderError(Health.MISCONFIGURED, "plain HTTP is used only if node.yaml also names the address")
+        host = address.netloc if address.port else f"{address.netloc.rstrip(':')}:{_PORT}"
+        url = f"{address.scheme}://{host}{path}"
         limits = http.Limits(CALL_TIMEOUT_S, _ANSWER_BYTES_MAX, SOCKET_TIMEOUT_S, truncate=True)
         try:
             response = http.request(
@@ -110,20 +114,26 @@ class TransitProvider:
         return response.status, response.body
 
     def _token(self) -> str:
+        entry = self._credentials
         try:
-            token = read_secret(file=self._token_file)
+            token = entry.token or read_secret(file=entry.token_file, variable=entry.token_env)
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
         if not _HEADER_VALUE.fullmatch(token):
-            raise ProviderError(Health.MISCONFIGURED, f"{self._token_file} does not contain a token")
+            raise ProviderError(
+                Health.MISCONFIGURED, f"{entry.token_file or entry.token_env or 'token'} does not contain a token"
+            )
         return token
 
     def _tls(self) -> ssl.SSLContext:
+        ca_file = self._credentials.ca_file
         try:
-            context = client_context(cafile=self._ca_file or None)
+            context = client_context(cafile=ca_file or None)
         except (OSError, ssl.SSLError):
-            raise ProviderError(Health.MISCONFIGURED, f"ca_file {self._ca_file} is not a readable PEM file") from None
+            raise ProviderError(Health.MISCONFIGURED, f"ca_file {ca_file} is not a readable PEM file") from None
         context.minimum_version = ssl.TLSVersion.TLSv1_2
+        if self._credentials.tls_skip_verify:
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         return context
 
 
@@ -174,12 +184,11 @@ def _check_segment(text: str) -> None:
 def _open(parameters: Mapping[str, str], credentials: TransitCredentials, spent: str) -> TransitProvider:
     del spent
     return TransitProvider(
-        address=credentials.address or parameters["address"],
+        address=parameters["address"],
         mount=parameters["mount"],
         key=parameters["key"],
         namespace=parameters.get("namespace", ""),
-        token_file=credentials.token_file,
-        ca_file=credentials.ca_file,
+        credentials=credentials,
     )
 
 
@@ -187,7 +196,7 @@ TRANSIT = ProviderType(
     name="transit",
     help="a key in another cluster's transit engine (Vault's API)",
     parameters=(
-        Parameter("address", "https://HOST[:PORT]; the default port is 8200", required=True, check=check_https),
+        Parameter("address", "https://HOST[:PORT]; the default port is 8200", required=True, check=check_endpoint),
         Parameter("key", "the name of an AEAD key, such as aes256-gcm96", required=True, check=_check_segment),
         Parameter("mount", "the mount path of the transit engine", default="transit", check=_check_path),
         Parameter("namespace", "the namespace of the mount", check=_check_path),

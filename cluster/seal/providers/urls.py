@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from urllib.parse import SplitResult, urlsplit
 
 
@@ -12,10 +11,8 @@ def check_https(text: str) -> None:
 
 
 def check_endpoint(text: str) -> None:
-    """Validate like `check_https`, but also allow plain HTTP to a loopback address."""
-    parts = _split(text, ("https", "http"))
-    if parts.scheme == "http" and not _loopback(parts.hostname or ""):
-        raise ValueError("must be https:// (plain http:// only to a loopback address)")
+    """Validate like `check_https`, but also allow plain HTTP."""
+    _split(text, ("https", "http"))
 
 
 def _split(text: str, schemes: tuple[str, ...]) -> SplitResult:
@@ -29,10 +26,3 @@ def _split(text: str, schemes: tuple[str, ...]) -> SplitResult:
     if parts.scheme not in schemes or not parts.hostname or any(extras) or port == 0:
         raise ValueError(wanted)
     return parts
-
-
-def _loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False

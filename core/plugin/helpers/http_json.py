@@ -9,11 +9,11 @@ import functools
 import json
 import ssl
 import urllib.parse
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.common import http
+from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
@@ -46,6 +46,22 @@ def check_url(url: str, field: str) -> str:
     if parts.scheme == "http" and parts.hostname in LOOPBACK:
         return url
     raise InvalidArgument(f"{field} must begin with https://: without TLS the responses could be forged", field=field)
+
+
+def check_http_url(url: str, field: str) -> str:
+    """Return the URL if it uses HTTP, with or without TLS; see `insecure.url_risks`. Raises InvalidArgument."""
+    parts = split(url, field)
+    if parts.scheme not in ("http", "https") or not parts.hostname:
+        raise InvalidArgument(f"{field} must begin with http:// or https://", field=field)
+    return url
+
+
+def enforce_before_connecting(risks: Iterable[insecure.Risk]) -> None:
+    """Raise NothingDone if this node forbids the insecure settings of a connection."""
+    try:
+        insecure.enforce(risks)
+    except FailedPrecondition as error:
+        raise NothingDone(error) from None
 
 
 @functools.lru_cache(maxsize=64)
@@ -132,6 +148,7 @@ class Server:
             raise Unavailable(f"{self.name} returned a response that is not JSON: check its URL") from None
 
     def _connect(self, until: Deadline) -> http.Connection:
+        enforce_before_connecting(insecure.url_risks(f"the URL of {self.name}", self.url))
         timeout_s = min(STEP_S, until.remaining_s())
         try:
             connection = http.Connection(self.url, tls=trust_of(self.ca_pem, "ca"), proxy=node_proxy())

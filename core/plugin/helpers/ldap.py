@@ -11,10 +11,11 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.insecure import Risk, is_loopback
 from holdfast.common.tls import client_context, load_client_certificate
 from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.fields import Field, Text
-from holdfast.core.plugin.helpers.http_json import LOOPBACK, split
+from holdfast.core.plugin.fields import Boolean, Field, Text
+from holdfast.core.plugin.helpers.http_json import split
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -32,6 +33,7 @@ CONNECTION_FIELDS: Mapping[str, Field] = {
     "client_tls_key": Text(
         "PEM-encoded private key of client_tls_cert. It is never returned.", bytes_max=16 * 1024, secret=True
     ),
+    "insecure_tls": Boolean("Do not verify the LDAP server's certificate (insecure).", default=False),
     "dereference_aliases": Text(
         "When searches follow LDAP alias entries. Defaults to never.", choices=tuple(_DEREFERENCE)
     ),
@@ -58,6 +60,7 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
     client_tls_cert: str = ""
     client_tls_key: str = ""
     dereference_aliases: str = "always"
+    insecure_tls: bool = False
 
     @property
     def alias_mode(self) -> str:
@@ -67,6 +70,8 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
     def tls_context(self) -> ssl.SSLContext:
         """Create the TLS context. Raises OSError."""
         context = client_context(cadata=self.certificate or None)
+        if self.insecure_tls:
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         if self.tls_min_version == "tls13":
             context.minimum_version = ssl.TLSVersion.TLSv1_3
         if self.tls_max_version == "tls12":
@@ -76,14 +81,11 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         return context
 
     def check(self) -> None:
-        """Raise InvalidArgument for invalid settings, or for a URL that would send passwords unencrypted."""
+        """Raise InvalidArgument for invalid settings."""
         for url in self.urls():
             parts = split(url, "url")
-            is_loopback = parts.hostname in LOOPBACK
             if parts.scheme not in ("ldap", "ldaps") or not parts.hostname:
                 raise InvalidArgument("url must be an LDAP URL, such as ldaps://ldap.example.com", field="url")
-            if parts.scheme == "ldap" and not self.starttls and not is_loopback:
-                raise InvalidArgument("url is not encrypted: use ldaps://, or set starttls=true", field="url")
         if self.tls_max_version < max(self.tls_min_version, "tls12"):
             raise InvalidArgument("tls_max_version must be at least tls12 and tls_min_version", field="tls_max_version")
         if self.client_tls_cert or self.client_tls_key:
@@ -96,6 +98,17 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
                     "client_tls_cert and client_tls_key must be a PEM certificate and its unencrypted private key",
                     field="client_tls_key",
                 ) from None
+
+    def risks(self) -> list[Risk]:
+        """Return the settings that expose passwords to a man-in-the-middle."""
+        risks, effect = [], "so a man-in-the-middle could read passwords"
+        remote = [parts for url in self.urls() if not is_loopback((parts := split(url, "url")).hostname or "")]
+        if not self.starttls and any(parts.scheme == "ldap" for parts in remote):
+            risks.append(Risk("url", f"url is not encrypted, {effect}", "use ldaps://, or set starttls=true"))
+        if self.insecure_tls:
+            remedy = "set certificate to the directory's CA, and insecure_tls=false"
+            risks.append(Risk("insecure_tls", f"insecure_tls disables certificate verification, {effect}", remedy))
+        return risks
 
     def urls(self) -> list[str]:
         """Return the individual URLs."""

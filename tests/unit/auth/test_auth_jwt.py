@@ -234,7 +234,7 @@ async def test_nobody_makes_a_node_ask_and_ask(signer: Issuer) -> None:
     "config",
     [
         {},
-        {"jwks_url": "http://keys.example.com/"},
+        {"jwks_url": "ftp://keys.example.com/"},
         {"jwks_url": "file:///etc/passwd"},
         {"jwt_validation_pubkeys": "no key"},
         {"jwks_url": "https://keys.example.com", "jwt_validation_pubkeys": "no key"},

@@ -296,12 +296,12 @@ def test_without_a_seal_section_a_node_seals_after_fifteen_seconds_and_waits_for
         ({"provider_check_interval": "soon"}, "seal.provider_check_interval"),
         ({"providers": {"kms": {"type": "gcp"}}}, "must be one of transit, awskms, "),
         ({"providers": {"kms": {"profile": "p"}}}, "type: missing"),
-        ({"providers": {"kms": {"type": "awskms", "secret_key": "x"}}}, "secret_key: unknown field"),
+        ({"providers": {"kms": {"type": "awskms", "secret_key": "x"}}}, "secret_key: set both"),
         ({"providers": {"Kms": {"type": "awskms"}}}, "seal.providers: a provider's name is"),
         ({"providers": {"hsm": {"type": "pkcs11", "module": "m.so"}}}, "seal.providers.hsm.pin_file"),
-        ({"providers": {"v": {"type": "transit", "token_file": ""}}}, "seal.providers.v.token_file: must not be empty"),
+        ({"providers": {"v": {"type": "transit", "token_file": ""}}}, "seal.providers.v.token_file: set exactly one"),
         (
-            {"providers": {"v": {"type": "transit", "token_file": "t", "address": "http://v"}}},
+            {"providers": {"v": {"type": "transit", "token_file": "t", "address": "ftp://v"}}},
             "seal.providers.v.address: must be https",
         ),
         ({"on_quorum_return": "never"}, "seal.on_quorum_return"),
@@ -342,7 +342,7 @@ def test_a_node_shares_the_root_key_with_peers_if_it_wants_it_from_them_or_says_
         ({"module": "m.so", "pin_env": "PIN", "token": ""}, "hsm.token: must not be empty"),
         ({"module": "", "pin_env": "PIN", "token": "t"}, "hsm.module: must not be empty"),
         ({"module": "m.so", "token": "t"}, "hsm.pin_file"),
-        ({"module": "m.so", "token": "t", "pin": "1234"}, "hsm.pin: unknown field"),
+        ({"module": "m.so", "token": "t", "pin": "1234", "pin_env": "PIN"}, "hsm.pin_file: set exactly one"),
     ],
 )
 def test_an_hsm_that_cannot_be_used_is_refused_by_field(section: dict[str, Any], field: str) -> None:

@@ -117,8 +117,12 @@ def test_the_codes_of_kms_are_distinguished(code: str, health: Health) -> None:
 
 @pytest.mark.parametrize(
     "given",
-    [{}, {"key_id": "k", "endpoint": "http://kms.example.org"}, {"key_id": "k", "secret_access_key": "x"}],
+    [{}, {"key_id": "k", "endpoint": "ftp://kms.example.org"}, {"key_id": "k", "secret_access_key": "x"}],
 )
 def test_parameters_that_cannot_be_are_refused(given: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument):
         AWSKMS.checked(given)
+
+
+def test_a_replicated_endpoint_alone_cannot_make_the_node_use_plain_http(kms: MotoKms) -> None:
+    assert health_of(provider(kms, "k", endpoint="http://kms.invalid")) is Health.MISCONFIGURED

@@ -145,8 +145,7 @@ def test_every_list_comes_back_as_it_was(given_records: list[ProviderRecord]) ->
         ("https://[::1]:8200/", True),
         ("http://127.0.0.1:5000", True),
         ("http://[::1]:5000", True),
-        ("http://localhost", False),
-        ("http://10.0.0.1", False),
+        ("http://10.0.0.1", True),
         ("https://", False),
         ("https://h:0", False),
         ("https://h:99999", False),
@@ -155,7 +154,7 @@ def test_every_list_comes_back_as_it_was(given_records: list[ProviderRecord]) ->
         ("h:8200", False),
     ],
 )
-def test_an_endpoint_is_https_or_on_this_machine(text: str, good: bool) -> None:
+def test_an_endpoint_is_a_scheme_a_host_and_a_port(text: str, good: bool) -> None:
     try:
         check_endpoint(text)
     except ValueError:

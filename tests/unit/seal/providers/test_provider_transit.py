@@ -155,7 +155,7 @@ def test_a_token_file_that_cannot_be_used_is_named_and_not_quoted(server: Transi
     [
         {"key": "holdfast"},
         {"address": "https://v", "key": ""},
-        {"address": "http://v", "key": "k"},
+        {"address": "ftp://v", "key": "k"},
         {"address": "https://user:pw@v", "key": "k"},
         {"address": "https://v/path", "key": "k"},
         {"address": "https://v:x", "key": "k"},
@@ -171,3 +171,19 @@ def test_parameters_that_cannot_be_are_refused_by_name(given: dict[str, str]) ->
         TRANSIT.checked(given)
     assert caught.value.field
     assert "s.token" not in caught.value.message
+
+
+def test_tls_skip_verify_accepts_an_untrusted_server_and_the_token_is_renewed(server: TransitServer) -> None:
+    parameters = TRANSIT.checked({"address": server.address, "key": "holdfast"})
+    assert health_of(TRANSIT.open(parameters, TransitCredentials(token="s.token"), "")) is Health.MISCONFIGURED
+    credentials = TransitCredentials(token="s.token", tls_skip_verify=True, renew_token=True)
+    unverified = TRANSIT.open(parameters, credentials, "")
+    assert unverified.unwrap(unverified.wrap(KEY, BINDING), BINDING) == KEY
+    assert server.requests[-1][0] == "/v1/auth/token/renew-self"
+    assert "s.token" not in repr(credentials)
+
+
+def test_a_replicated_address_alone_cannot_make_the_node_send_its_token_without_tls(server: TransitServer) -> None:
+    parameters = TRANSIT.checked({"address": f"http://127.0.0.1:{server.port}", "key": "holdfast"})
+    with pytest.raises(ProviderError, match=r"only if node\.yaml also names the address"):
+        TRANSIT.open(parameters, TransitCredentials(token="s.token"), "").wrap(KEY, BINDING)
