@@ -7,6 +7,7 @@ roles/<name>   the accepted service accounts and the token parameters
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -19,6 +20,7 @@ import msgspec
 from holdfast.auth.common.http_client import check_http_url, fetch_json, trust_of
 from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
+from holdfast.auth.common.kubernetes_pod import read_pod_credentials
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Roles
 from holdfast.auth.common.settings import Settings
@@ -66,13 +68,12 @@ _CONFIG: Mapping[str, Field] = {
         "PEM-encoded CA certificates that verify the Kubernetes API server.", bytes_max=_TOKEN_BYTES_MAX
     ),
     "token_reviewer_jwt": Text(
-        "Service account token for calling the TokenReview API. If empty, the client's own token is used.",
+        "Service account token for calling the TokenReview API. If empty, the token of the node's pod is used"
+        " with that pod's API server, and otherwise the client's own token.",
         bytes_max=_TOKEN_BYTES_MAX,
         secret=True,
     ),
-    "disable_local_ca_jwt": Boolean(
-        "Accepted for compatibility with Vault and ignored: the CA and token of the node's own pod are never used."
-    ),
+    "disable_local_ca_jwt": Boolean("Do not use the CA and service account token of the node's own pod."),
     "disable_iss_validation": Boolean("Leave validation of the iss claim to the API server.", default=True),
     "issuer": Text("Required iss claim, if disable_iss_validation is false.", default=""),
     "pem_keys": Texts("PEM-encoded public keys or certificates. If set, one of them must have signed the token."),
@@ -168,10 +169,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the iss claim does not match the configured issuer")
     if config.pem_keys:
         verify_jwt(token, [read_public_key(pem, "pem_keys") for pem in config.pem_keys], ())
-    reviewer = config.token_reviewer_jwt or token
-    review_result = await ctx.compute(
-        reviewed, config.kubernetes_host, config.kubernetes_ca_cert, reviewer, token, role.audience
-    )
+    ca_pem, reviewer, review_result = await ctx.compute(_review, config, token, role.audience)
     if review_result is None:
         raise LoginRejected("the API server rejected the token, or the token lacks the role's audience")
     namespace, account, uid = review_result
@@ -185,11 +183,23 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if role.bound_service_account_namespace_selector and not _matches_any(
         role.bound_service_account_namespaces, namespace
     ):
-        labels = await ctx.compute(read_labels, config.kubernetes_host, config.kubernetes_ca_cert, reviewer, namespace)
+        labels = await ctx.compute(read_labels, config.kubernetes_host, ca_pem, reviewer, namespace)
         known[_LABELS] = json.dumps(labels)
     _check(role, metadata | known)
     alias = uid if role.alias_name_source == _BY_UID else f"{namespace}/{account}"
     return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, known=known)
+
+
+def _review(config: Config, token: str, audience: str) -> tuple[str, str, tuple[str, str, str] | None]:
+    """Review a token. Return the CA and the reviewer's token that were used, and the result of `reviewed`. Blocks."""
+    host, ca_pem, pod_token = config.kubernetes_host, config.kubernetes_ca_cert, ""
+    if not config.disable_local_ca_jwt:
+        ca_pem, pod_token = read_pod_credentials(host, ca_pem)
+    if pod_token and not config.token_reviewer_jwt:
+        with contextlib.suppress(Unavailable):  # the pod may lack the permission that the clients have
+            return ca_pem, pod_token, reviewed(host, ca_pem, pod_token, token, audience)
+    reviewer = config.token_reviewer_jwt or token
+    return ca_pem, reviewer, reviewed(host, ca_pem, reviewer, token, audience)
 
 
 def _issuer(token: str) -> Any:

@@ -19,6 +19,7 @@ from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     Handler,
     HandlerContext,
@@ -144,10 +145,14 @@ class _Policies:
         accessors = await _mount_accessors(view) if any(rule.template for rule in rules) else set()
         if problem := next(unmatchable_rules(rules, accessors), ""):
             raise InvalidArgument(problem, field="policy")
+        ignored = sorted({word for rule in rules for word in rule.ignored})
+        if ignored:  # older nodes cannot parse the policy
+            (await view.feature_level()).require(FeatureLevel.V0_3, f"a policy with {', '.join(ignored)}")
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
-        return Response(warnings=tuple(islice(weak_restrictions(rules), _PROBLEMS_MAX)))
+        unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
+        return Response(warnings=(*islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report rules that can never match or that deny less than they appear to."""

@@ -51,6 +51,7 @@ class Rule:
     line: the line in the policy document, from 1.
     template: the parsed pattern, if it contains `{{...}}`.
     conditions: the network, time, MFA and approval conditions, or None.
+    ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
     """
 
     pattern: str = field(repr=False)
@@ -63,6 +64,7 @@ class Rule:
     line: int = 0
     template: Template | None = field(default=None, repr=False)
     conditions: Conditions | None = None
+    ignored: frozenset[str] = frozenset()
 
 
 def read(text: str) -> tuple[Rule, ...]:
@@ -129,6 +131,8 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         min_wrapping_s=_duration(members.get("min_wrapping_ttl"), "min_wrapping_ttl"),
         max_wrapping_s=_duration(members.get("max_wrapping_ttl"), "max_wrapping_ttl"),
         line=lines.line_and_column(at)[0],
+        ignored=_IGNORED_KEYS.intersection(members)
+        | _IGNORED_CAPABILITIES.intersection(map(_text, _list(members.get("capabilities"), "capabilities"))),
     )
     if rule.max_wrapping_s and rule.min_wrapping_s > rule.max_wrapping_s:
         refuse(members["max_wrapping_ttl"].at, "max_wrapping_ttl is less than min_wrapping_ttl")
@@ -136,6 +140,10 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
 
 
 _DURATION = Duration("A bound on the TTL of the wrapping token that a request may ask for.")
+
+_IGNORED_KEYS = frozenset(("comment", "subscribe_event_types"))
+_IGNORED_CAPABILITIES = frozenset(("recover", "subscribe"))
+"""Capabilities for Vault features that Holdfast lacks. They only grant access, so ignoring them is safe."""
 
 _RULE_KEYS = frozenset(
     (
@@ -146,6 +154,7 @@ _RULE_KEYS = frozenset(
         "required_parameters",
         "min_wrapping_ttl",
         "max_wrapping_ttl",
+        *_IGNORED_KEYS,
         *conditions.MEMBERS,
     )
 )
@@ -198,6 +207,8 @@ def _capabilities(members: Mapping[str, Value], at: int) -> frozenset[Capability
         refuse(at, 'the rule grants nothing: add capabilities = ["read"], for example')
     capabilities: set[Capability] = set()
     for item in _list(value, "capabilities"):
+        if _text(item) in _IGNORED_CAPABILITIES:
+            continue
         try:
             capabilities.add(Capability(_text(item)))
         except ValueError:

@@ -87,6 +87,9 @@ _CASES: Sequence[_Case] = (
     _case(Conflict, ".+/data/.+", "check-and-set parameter did not match the current version"),
 )
 
+_WHOLE_MESSAGES = frozenset({"lease not found"})
+"""The phrases that are sent without an explanation, because Vault Secrets Operator compares the whole message."""
+
 _NO_OP_SUCCESSES: Mapping[type[HoldfastError], re.Pattern[str]] = {
     NotFound: re.compile("P[A-Z]+ auth/(?:token/revoke(?:-accessor)?|.+/secret-id/lookup)|DELETE sys/audit/.+"),
     FailedPrecondition: re.compile("DELETE sys/generate-root/attempt"),
@@ -129,6 +132,8 @@ def error_response(error: HoldfastError, path: str = "", method: str = "GET") ->
             return NOT_FOUND
         status = next((_STATUS[cls] for cls in type(error).__mro__ if cls in _STATUS), error.http_status)
     message = f"{phrase}{' ' if phrase.endswith('.') else ': '}{error.message}" if phrase else error.message
+    if phrase in _WHOLE_MESSAGES:
+        message = phrase
     if status == 403 and not message.startswith("permission denied"):
         message = f"permission denied: {message}"  # clients match this phrase
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)

@@ -1,6 +1,7 @@
 """Pods log in with the tokens of their service accounts, which a real API server makes and judges."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import jwt
@@ -9,9 +10,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.core_node import CoreNode
 from support.kube_server import ADMIN, KubeServer, kube_server
 
+from holdfast.auth.common import kubernetes_pod
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.kubernetes import KubernetesMethod
-from holdfast.proto.errors import Unauthenticated
+from holdfast.proto.errors import Unauthenticated, Unavailable
 
 pytestmark = pytest.mark.slow
 
@@ -66,3 +68,23 @@ async def test_the_same_token_counts_by_the_clusters_public_keys(kubernetes: Kub
     accessor = (await login(node, "jwt", token))["accessor"]
     known = await node.ask("update", "auth/token/lookup-accessor", {"accessor": accessor})
     assert known["display_name"] == "jwt-system:serviceaccount:default:web"
+
+
+@pytest.mark.timeout(300)
+async def test_a_node_in_a_pod_needs_only_the_host(
+    kubernetes: KubeServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "ca.crt").write_text(kubernetes.ca_pem)
+    (tmp_path / "token").write_text(ADMIN)
+    monkeypatch.setattr(kubernetes_pod, "SERVICE_ACCOUNT", tmp_path)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/kubernetes", {"type": "kubernetes"})
+    await node.ask("update", "auth/kubernetes/role/web", {**WEB, "audience": "holdfast"})
+    token, host = kubernetes.token("web", "holdfast"), {"kubernetes_host": kubernetes.url}
+    for config in (host, {**host, "kubernetes_ca_cert": kubernetes.ca_pem}):
+        await node.ask("update", "auth/kubernetes/config", config)
+        assert (await login(node, "kubernetes", token))["policies"] == ["default", "web"]
+    await node.ask("update", "auth/kubernetes/config", {**host, "kubernetes_ca_cert": "", "disable_local_ca_jwt": True})
+    with pytest.raises(Unavailable, match="not trusted"):
+        await login(node, "kubernetes", token)

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import jwt
@@ -13,6 +14,7 @@ from support.feature_levels import set_level
 from support.issuer import Issuer
 from support.stored_state import findings, store_in_mount
 
+from holdfast.auth.common import kubernetes_pod
 from holdfast.auth.kubernetes import KubernetesMethod, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
@@ -143,3 +145,43 @@ async def test_restrictions_that_older_nodes_would_ignore_need_the_feature_level
         await node.ask(
             "update", "auth/kubernetes/config", {"kubernetes_host": "https://k8s.test", "pem_keys": [SIGNER.pem()]}
         )
+
+
+@pytest.mark.parametrize(
+    ("url", "configured_ca", "expected"),
+    [
+        ("https://kubernetes.default.svc", "", ("POD CA", "pod-token")),
+        ("https://10.0.0.1:443/", "POD CA\n", ("POD CA", "pod-token")),
+        ("https://10.0.0.1", "OTHER CA", ("OTHER CA", "")),
+        ("https://other.example.com", "", ("", "")),
+        ("https://other.example.com", "POD CA", ("POD CA", "")),
+        ("https://10.0.0.1/api/v1/secrets?", "", ("", "")),
+        ("http://10.0.0.1", "", ("", "")),
+    ],
+)
+def test_the_pods_token_goes_only_to_its_own_api_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, url: str, configured_ca: str, expected: tuple[str, str]
+) -> None:
+    monkeypatch.setattr(kubernetes_pod, "SERVICE_ACCOUNT", tmp_path)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.0.0.1")
+    assert kubernetes_pod.read_pod_credentials(url, configured_ca) == (configured_ca, "")  # not in a pod
+    (tmp_path / "ca.crt").write_text("POD CA\n")
+    (tmp_path / "token").write_text("pod-token")
+    assert kubernetes_pod.read_pod_credentials(url, configured_ca) == expected
+
+
+async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.auth.kubernetes.read_pod_credentials", lambda _url, ca_pem: (ca_pem, "pod-token"))
+    rejected = []
+
+    def rejecting_the_pod(request: Asked) -> tuple[int, bytes]:
+        if "pod-token" in str(request.headers):
+            rejected.append(request.path)
+            return 403, b"{}"
+        return api_server(request)
+
+    with answering(rejecting_the_pod) as url:
+        node = await node_with(url)
+        await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
+        await log_in(node, "shop:web")
+    assert len(rejected) == 1

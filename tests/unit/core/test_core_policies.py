@@ -9,6 +9,7 @@ from unittest import mock
 
 import pytest
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
@@ -16,7 +17,15 @@ from holdfast.core.policy import store
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import read
 from holdfast.core.tokens import TokenEntry, tokens_prefix
-from holdfast.proto.errors import Corruption, InvalidArgument, NotFound, PermissionDenied, Unimplemented
+from holdfast.proto.errors import (
+    Corruption,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    Unimplemented,
+)
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -296,3 +305,23 @@ async def test_a_policy_that_a_thread_is_at_when_the_node_is_sealed_is_not_kept(
     acl = await policies.acl(Transaction(node.consensus, node.barrier), ROOT, ["app"])
     assert acl.capabilities("a/1") == {"read"}
     assert not policies._compiled
+
+
+async def test_a_policy_for_vaults_events_is_stored_once_every_node_can_parse_it() -> None:
+    text = """
+    path "secret/*" {
+      comment = "for the operator"
+      capabilities = ["create", "read", "subscribe"]
+      subscribe_event_types = ["*"]
+    }
+    path "secret/data/events-only" { capabilities = ["subscribe"] }
+    """
+    node, token = await with_policy(text)
+    paths = {"secret/data/a": ["create", "read"], "secret/data/events-only": ["deny"]}
+    granted = await node.ask("update", "sys/capabilities", {"token": token, "paths": list(paths)})
+    assert {path: sorted(granted[path]) for path in paths} == paths
+    written = await node.core.handle(node.request("update", "sys/policies/acl/app", {"policy": text}))
+    assert "subscribe has no effect in Holdfast" in written.warnings
+    await set_level(node, FeatureLevel.V0_2)
+    with pytest.raises(FailedPrecondition, match="subscribe"):
+        await node.ask("update", "sys/policies/acl/other", {"policy": text})

@@ -204,3 +204,8 @@ def test_an_openid_client_learns_in_its_own_words_that_its_token_is_not_valid() 
     status, body, headers, _ = error_response(Unauthenticated("ended"), "identity/oidc/provider/default/userinfo")
     assert (status, json.loads(body)["error"]) == (401, "invalid_token")
     assert headers == ((b"www-authenticate", b'Bearer error="invalid_token"'),)
+
+
+def test_renewing_an_expired_lease_fails_with_exactly_vaults_message() -> None:
+    status, body, *_ = error_response(NotFound("the lease has expired"), "sys/leases/renew", "PUT")
+    assert (status, json.loads(body)) == (400, {"errors": ["lease not found"]})
