@@ -120,13 +120,37 @@ class Listener:
         self._sockets: list[socket.socket] = []
         self._serving: dict[h2corn.Server, asyncio.Task[None]] = {}
         self._accepting: h2corn.Server | None = None
+        self._paused = False
+        self._latest: _Configured | None = None
         self._changing = asyncio.Lock()
         self._changes: set[asyncio.Task[None]] = set()
 
-    async def start(self) -> None:
-        """Start listening. Raises OSError if the address cannot be bound or a certificate cannot be read."""
-        self._sockets = _bind(self._address)
-        await self._start_server(*self._configured())
+    async def start(self, inherited: Sequence[int] = ()) -> None:
+        """Start listening. Raises OSError if the address cannot be bound or a certificate cannot be read.
+
+        inherited: the `descriptors` of another process's listener, to serve on instead of binding the address.
+        """
+        self._sockets = [socket.socket(fileno=file) for file in inherited] or _bind(self._address)
+        self._latest = self._configured()
+        await self._start_server(*self._latest)
+
+    @property
+    def descriptors(self) -> list[int]:
+        """The file descriptors of the listening sockets."""
+        return [bound.fileno() for bound in self._sockets]
+
+    async def pause(self) -> None:
+        """Stop accepting connections and tell clients to reconnect. The sockets stay open for other processes."""
+        async with self._changing:
+            self._paused, self._accepting = True, None
+            for server in self._serving:
+                server.shutdown()
+
+    async def resume(self) -> None:
+        """Accept connections again, with the latest certificates that were loaded."""
+        assert self._latest is not None, "a listener is started before it is paused"
+        self._paused = False
+        await self._change(self._latest)
 
     @property
     def port(self) -> int:
@@ -183,7 +207,8 @@ class Listener:
 
     async def _change(self, configured: _Configured) -> None:
         async with self._changing:
-            if not self._sockets:  # closed meanwhile
+            self._latest = configured
+            if not self._sockets or self._paused:
                 return
             before = list(self._serving)
             await self._start_server(*configured)
@@ -224,7 +249,7 @@ class Listener:
 
     async def _restart_server(self) -> None:
         async with self._changing:
-            while self._accepting is None:
+            while self._accepting is None and not self._paused:
                 await asyncio.sleep(AGAIN_S)
                 with contextlib.suppress(OSError, RuntimeError):
                     await self._start_server(*self._configured())

@@ -181,6 +181,10 @@ class Interceptor:
         """The number of unary calls in progress on the node."""
         return self._in_flight.total
 
+    def describe_calls(self) -> list[tuple[str, str, str, float]]:
+        """Return the id, method, client address and duration in seconds of every call in this process."""
+        return [(call.id, entry.name, call.remote_address, age_s) for entry, call, age_s in self.calls_in_progress()]
+
     def calls_in_progress(self) -> list[tuple[Entry, Call, float]]:
         """Return every call in progress, with its duration in seconds."""
         now = self._runtime.monotonic()

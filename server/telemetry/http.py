@@ -115,14 +115,15 @@ class MetricsServer:
         method, target, _ = words
         if method not in ("GET", "HEAD"):
             return _HttpResponse(HTTPStatus.METHOD_NOT_ALLOWED, b"only GET\n")
-        return self._route(target)
+        return await self._route(target)
 
-    def _route(self, target: str) -> _HttpResponse:
+    async def _route(self, target: str) -> _HttpResponse:
         try:
             url = urlsplit(target)
         except ValueError:  # for example, an incomplete IPv6 address
             return _HttpResponse(HTTPStatus.BAD_REQUEST, b"not a request target\n")
         if url.path == "/metrics":
+            await self._metrics.refresh()
             return _HttpResponse(HTTPStatus.OK, self._metrics.exposition(), CONTENT_TYPE)
         if url.path == "/healthz":
             return self._healthz(dict(parse_qsl(url.query)))

@@ -6,7 +6,7 @@ Labels are method names, outcomes and similar values. They never contain a path,
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -89,12 +89,24 @@ class NodeState(msgspec.Struct, frozen=True, kw_only=True):
     watches: int = 0
 
 
+class _Registry(CollectorRegistry):
+    """A registry whose families pass through `merge`, which adds the samples of other processes."""
+
+    def __init__(self) -> None:
+        super().__init__(auto_describe=False)
+        self.merge: Callable[[Iterable[Metric]], Iterable[Metric]] = iter
+
+    def collect(self) -> Iterable[Metric]:
+        return self.merge(super().collect())
+
+
 class Metrics:
     """The metrics of one node. Each counter is a callable that takes its label values."""
 
     def __init__(self, *, version: str) -> None:
         self._version = version
-        self._registry = CollectorRegistry(auto_describe=False)
+        self._registry = _Registry()
+        self._refresh: Callable[[], Awaitable[None]] | None = None
         ProcessCollector(registry=self._registry)
         GCCollector(registry=self._registry)
         self.calls = CallMeter()
@@ -218,6 +230,21 @@ class Metrics:
     def add_collector(self, collector: Collector) -> None:
         """Register another component's collector."""
         self._registry.register(collector)
+
+    def add_workers(
+        self, refresh: Callable[[], Awaitable[None]], merge: Callable[[Iterable[Metric]], Iterable[Metric]]
+    ) -> None:
+        """Include the metrics of worker processes. refresh: fetches them. merge: adds them to this process's."""
+        self._refresh, self._registry.merge = refresh, merge
+
+    async def refresh(self) -> None:
+        """Fetch the current metrics of the worker processes. Call this before a scrape."""
+        if self._refresh is not None:
+            await self._refresh()
+
+    def families(self) -> Iterable[Metric]:
+        """Return all metric families."""
+        return self._registry.collect()
 
     def proposal_done(self, outcome: str, seconds: float) -> None:
         """Count a proposal."""
