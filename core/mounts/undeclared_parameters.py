@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from holdfast.common.durations import parse_seconds
 from holdfast.core.mounts.vault_parameters import Rejected, classify
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Object, repeats_path
+from holdfast.core.plugin.helpers.batches import ITEMS_MAX, Batch
 from holdfast.proto.errors import InvalidArgument
 
 _VALUE_SIZE_MAX = 64
@@ -50,7 +51,23 @@ def declared_only(
         if isinstance(field, Object) and field.members is not None and isinstance(value, dict):
             value, nested = declared_only(value, field.members, endpoint, path=path, within=f"{within}{name}.")
             ignored += nested
+        elif isinstance(field, Batch) and isinstance(value, list) and len(value) <= ITEMS_MAX:
+            value, nested = _declared_in_items(value, field.item_fields, endpoint, f"{within}{name}.")
+            ignored += nested
         accepted[name] = value
+    return accepted, tuple(ignored)
+
+
+def _declared_in_items(
+    items: list[Any], declared: Mapping[str, Field], endpoint: Endpoint, within: str
+) -> tuple[list[Any], tuple[str, ...]]:
+    """Apply `declared_only` to the items of a batch that have undeclared parameters."""
+    accepted, ignored = list[Any](), dict[str, None]()
+    for item in items:
+        if isinstance(item, dict) and not item.keys() <= declared.keys():
+            item, names = declared_only(item, declared, endpoint, within=within)
+            ignored |= dict.fromkeys(names)
+        accepted.append(item)
     return accepted, tuple(ignored)
 
 

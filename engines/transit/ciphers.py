@@ -62,7 +62,7 @@ def cipher(key: Key, version: int, secret: Material, random_bytes: Callable[[int
 def derive(secret: bytes, context: bytes, length: int) -> bytes:
     """Derive the key for a context. Raises InvalidArgument if the context is empty."""
     if not context:
-        raise InvalidArgument("context is missing: it is required for a derived key", field="context")
+        raise InvalidArgument("missing 'context' for key derivation: a derived key requires a context", field="context")
     return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
 
 
@@ -194,6 +194,7 @@ def _reject_context(context: bytes) -> None:
 
 def _decryption_failed() -> InvalidArgument:
     return InvalidArgument(
-        "ciphertext cannot be decrypted: it was modified, or encrypted with another key, context or associated_data",
+        "cipher: message authentication failed: the ciphertext cannot be decrypted, because it was modified, or"
+        " encrypted with another key, context or associated_data",
         field="ciphertext",
     )

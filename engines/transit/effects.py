@@ -84,6 +84,8 @@ EFFECTS = (
     Effect("mount.read_wrapping_key", "read wrapping_key"),
     Effect("mount.read_config", "read config/keys"),
     Effect("mount.configure", "update config/keys"),
+    Effect("mount.read_cache_config", "read cache-config"),
+    Effect("mount.configure_cache", "update cache-config"),
     Effect("mount.read_recovery", "read config/recovery"),
     Effect("mount.configure_recovery", "update config/recovery"),
 )

@@ -139,7 +139,7 @@ def split_version_prefix(text: str, field: str) -> tuple[int, str]:
     prefix = _PREFIX.match(text.strip())
     if prefix is None:
         raise InvalidArgument(
-            f"{field} must begin with a prefix that has the key version, such as vault:v1:", field=field
+            f"invalid {field}: no prefix: it must begin with the key version, such as vault:v1:", field=field
         )
     return int(prefix[1]) or 1, text.strip()[prefix.end() :]
 
@@ -199,7 +199,7 @@ async def _upsert_key(ctx: HandlerContext, view: StorageView) -> Key:
     """Create the missing key for an encrypt request, if upsert is allowed."""
     if ctx.operation not in (Operation.CREATE, Operation.UPDATE) or await store.upsert_disabled(view):
         raise InvalidArgument(
-            "no key with this name exists, and this request cannot create it: create the key first", field="name"
+            "encryption key not found, and this request cannot create it: create the key first", field="name"
         )
     items = ctx.data["batch_input"] or (ctx.data,)
     derived, convergent = any(item.get("context") for item in items), ctx.data["convergent_encryption"]

@@ -222,6 +222,14 @@ _PATHS: tuple[PathSpec, ...] = (
         },
         "The configuration that applies to all keys of the mount.",
     ),
+    PathSpec(
+        "cache-config",
+        {
+            Operation.READ: OperationSpec(keys.read_cache_config, "Read the stored cache size."),
+            **_write_operation(keys.write_cache_config, "Store a cache size, which has no effect.", keys.CACHE),
+        },
+        "For compatibility with Vault: the size of the key cache.",
+    ),
     *TOOL_PATHS,
 )
 

@@ -199,12 +199,13 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Raise InvalidArgument unless the version may be used to decrypt or verify."""
         if version > self.latest:
             raise InvalidArgument(
-                f"{field} has a version greater than the key's latest version: it may belong to another key",
+                f"invalid {field}: version is too new: it may belong to another key",
                 field=field,
             )
         if version < self.min_decryption or version not in self.versions:
             raise InvalidArgument(
-                f"{field} has a version less than min_decryption_version, {self.min_decryption}", field=field
+                f"{field} version is disallowed by policy (too old): min_decryption_version is {self.min_decryption}",
+                field=field,
             )
 
     def check_use(self, version: int, operation: str, now: datetime) -> None:

@@ -31,6 +31,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 VERSIONS_WARNING_THRESHOLD = 1000
 """Responses include a warning above this number of versions. The hard limit is `store.KEY_BYTES_MAX`."""
 
+_CACHE_SIZE_MIN = 10
 _TERRAFORM_ALIAS = "min_encryption_versoin"
 
 TYPE = Text("The key type. Defaults to aes256-gcm96.", choices=NAMES)
@@ -71,6 +72,13 @@ CONFIG = {
 TRIM = {"min_available_version": Integer("The oldest version to retain.", required=True)}
 READ = {"context": CONTEXT}
 UPSERT = {"disable_upsert": Boolean("Do not create a missing key on an encrypt request.")}
+CACHE = {
+    "size": Integer(
+        f"The number of keys that Vault would cache: 0 for no limit, or at least {_CACHE_SIZE_MIN}. It is stored for"
+        " compatibility and has no effect.",
+        default=0,
+    )
+}
 
 
 async def create(ctx: HandlerContext, view: StorageView) -> Response:
@@ -150,7 +158,7 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.load(view, name)
     if not key.deletion_allowed:
         raise FailedPrecondition(
-            "this key is protected against deletion, which would make its ciphertexts unreadable: set"
+            "deletion is not allowed for this key, because its ciphertexts would become unreadable: set"
             " deletion_allowed in its configuration first"
         )
     await check_unprotected(view)
@@ -168,6 +176,21 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["disable_upsert"] is not None:
         store.disable_upsert(view, ctx.data["disable_upsert"])
     return await read_config(ctx, view)
+
+
+async def read_cache_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the stored cache size."""
+    return Response(data={"size": await store.load_cache_size(view)})
+
+
+async def write_cache_config(ctx: HandlerContext, view: StorageView) -> Response:
+    """Store the cache size, and warn that a limit has no effect."""
+    size = ctx.data["size"]
+    if 0 < size < _CACHE_SIZE_MIN:
+        raise InvalidArgument(f"size must be 0 or a value greater or equal to {_CACHE_SIZE_MIN}", field="size")
+    store.save_cache_size(view, size)
+    warning = "size has no effect: key metadata is held in the node's bounded cache, which all mounts share"
+    return Response(data={"size": size}, warnings=(warning,) if size else ())
 
 
 async def _key_response(view: StorageView, name: str, key: Key, *warnings: str, context: bytes = b"") -> Response:

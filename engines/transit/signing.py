@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 import hmac as hmacs
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -38,10 +39,12 @@ from holdfast.proto.errors import InvalidArgument
 
 
 class _SaltLength(Text):
-    """A string that may also be sent as a JSON number. As in Vault, -1 means "hash"."""
+    """A string that may also be sent as a JSON number. As in Vault, case is ignored, and -1 means "hash"."""
 
     def read(self, value: Any, name: str) -> Any:
         text = str(value) if type(value) is int else value
+        if isinstance(text, str):
+            text = str(int(text)) if re.fullmatch(r"[+-]?[0-9]{1,9}", text) else text.lower()
         return super().read("hash" if text == "-1" else text, name)
 
     def schema(self) -> dict[str, Any]:
@@ -86,7 +89,7 @@ HMAC_REQUEST = {
 
 async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Sign one input or a batch of inputs."""
-    key = await store.load(view, ctx.fields["name"])
+    key = await store.load(view, ctx.fields["name"], "signing key")
     form = _signature_options(ctx, key)
     version = key.version_to_use(ctx.data["key_version"])
     key.check_use(version, attributes.SIGN, ctx.now)
@@ -114,7 +117,7 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
 
 async def verify(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Verify signatures, or HMACs."""
-    key = await store.load(view, ctx.fields["name"])
+    key = await store.load(view, ctx.fields["name"], "signature verification key")
     items = ctx.data["batch_input"] or (ctx.data,)
     supplied = {name for name in ("signature", "hmac") if any(item.get(name) for item in items)}
     if len(supplied) != 1 or not all(item.get(*supplied) for item in items):

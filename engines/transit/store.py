@@ -6,6 +6,7 @@ deleted/<name>           a soft-deleted key (`soft_delete.py`)
 due/<hour>/<name>        an index of automatic rotations, by hours since the Unix epoch
 hsm-leftover/…           HSM objects to destroy (`core/plugin/helpers/crypto/hsm.py`)
 config/no-upsert         present if an encrypt request must not create a missing key
+config/cache             the value of Vault's cache-config (`CacheConfig`)
 wrapping                 the private wrapping key for imports, generated on first use
 
 All records of a key change atomically in one batch. Key ids are random, so a key that is re-created under the same name
@@ -19,7 +20,7 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.plugin import MALFORMED, StorageView
+from holdfast.core.plugin import MALFORMED, StorageView, records
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
@@ -27,6 +28,7 @@ from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgumen
 KEYS = "keys"
 DUE = "due"
 _CONFIG = "config/no-upsert"
+_CACHE = "config/cache"
 _WRAPPING = "wrapping"
 
 KEY_BYTES_MAX = 1024 * 1024
@@ -36,16 +38,23 @@ _DECODER = msgspec.msgpack.Decoder(Key)
 _MATERIAL_DECODER = msgspec.msgpack.Decoder(Material)
 
 
+class CacheConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """Vault's cache configuration, which is stored only to be read back."""
+
+    format: int = 1
+    size: int
+
+
 async def find(view: StorageView, name: str) -> Key | None:
     """Return a key, or None if it does not exist."""
     return await view.parsed(f"{KEYS}/{name}", _parse)
 
 
-async def load(view: StorageView, name: str) -> Key:
-    """Return a key. Raises InvalidArgument if it does not exist, as Vault clients expect."""
+async def load(view: StorageView, name: str, kind: str = "encryption key") -> Key:
+    """Return a key. Raises InvalidArgument if it does not exist, as Vault clients expect. kind: its noun in errors."""
     key = await find(view, name)
     if key is None:
-        raise InvalidArgument("no key with this name exists: create it at keys/<name>", field="name")
+        raise InvalidArgument(f"{kind} not found: create it at keys/<name>", field="name")
     return key
 
 
@@ -143,6 +152,17 @@ def disable_upsert(view: StorageView, disabled: bool) -> None:  # noqa: FBT001
         view.put(_CONFIG, b"\x01")
     else:
         view.delete(_CONFIG)
+
+
+async def load_cache_size(view: StorageView) -> int:
+    """Return the size that was written to cache-config, or 0."""
+    config = await records.find(view, _CACHE, CacheConfig)
+    return config.size if config else 0
+
+
+def save_cache_size(view: StorageView, size: int) -> None:
+    """Store the size of cache-config."""
+    records.save(view, _CACHE, CacheConfig(size=size))
 
 
 def hour_of(moment: datetime) -> int:

@@ -141,6 +141,8 @@ TRANSIT = Conformance(
         Sample("update", "config/keys", {"disable_upsert": True}, answers={"disable_upsert": True}),
         Sample("read", "config/keys", answers={"disable_upsert": True}),
         Sample("update", "encrypt/other", {"plaintext": TEXT}, refused=InvalidArgument),
+        Sample("update", "cache-config", {"size": 500}),
+        Sample("read", "cache-config", answers={"size": 500}),
         Sample("update", "random"),
         Sample("update", "random/16", {"format": "hex"}),
         Sample("update", "random/platform/16"),

@@ -36,6 +36,11 @@ class Batch(Field):
     members: Mapping[str, Field]
     kind: ClassVar[str] = "list of objects"
 
+    @property
+    def item_fields(self) -> Mapping[str, Field]:
+        """All parameters that an item may have."""
+        return {**self.members, "reference": _REFERENCE}
+
     def read(self, value: Any, name: str) -> Any:
         if not isinstance(value, list | tuple) or not all(isinstance(item, dict) for item in value):
             raise InvalidArgument(f"{name} must be a list of objects", field=name)
@@ -44,9 +49,7 @@ class Batch(Field):
         return value
 
     def schema(self) -> dict[str, Any]:
-        items = schema_of(
-            {**self.members, "reference": _REFERENCE}, free_form=True
-        )  # an invalid item is accepted and gets its own error
+        items = schema_of(self.item_fields, free_form=True)  # an invalid item is accepted and gets its own error
         return {"type": "array", "items": items, "minItems": 1, "maxItems": ITEMS_MAX}
 
 
