@@ -2,6 +2,7 @@
 
 ca             the CA key pair (`Authority`)
 roles/<name>   a role (`role.Role` or `otp.PasswordRole`)
+zeroaddress    the roles that accept any IP address (`zero_address.py`)
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.records import find, save
-from holdfast.engines.ssh import keys
+from holdfast.engines.ssh import keys, zero_address
 from holdfast.engines.ssh import otp as passwords
 from holdfast.engines.ssh.otp import PasswordRole
 from holdfast.engines.ssh.role import (
@@ -98,6 +99,11 @@ class _Roles(Folder[Role | PasswordRole]):
         info = {name: {"key_type": _kind(role)} for name, role in roles.items()}
         return msgspec.structs.replace(response, data={**(response.data or {}), "key_info": info})
 
+    async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Delete a role, so that a later role with its name does not inherit its entry in config/zeroaddress."""
+        await zero_address.remove_role(view, ctx.fields["role"])
+        return await super().delete(ctx, view)
+
     def to_response(self, name: str, record: Role | PasswordRole) -> dict[str, Any]:  # noqa: ARG002
         """Return the role in Vault's response format."""
         return {"key_type": _kind(record), **_role_to_response(record)}
@@ -123,7 +129,15 @@ class SshEngine:
 
     type = "ssh"
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
-    sole_routes = ("config/ca", "creds/{role}", "lookup", "roles", "roles/{role}")
+    sole_routes = (
+        "config/ca",
+        "config/zeroaddress",
+        "creds/{role}",
+        "lookup",
+        "roles",
+        "roles/{role}",
+        "tidy/dynamic-keys",
+    )
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (
@@ -135,6 +149,12 @@ class SshEngine:
                     Operation.DELETE: OperationSpec(self.delete_authority, "Delete the CA key."),
                 },
                 "The CA that signs SSH certificates.",
+            ),
+            zero_address.PATH,
+            PathSpec(
+                "tidy/dynamic-keys",
+                {Operation.DELETE: OperationSpec(self.tidy_dynamic_keys, "Report that no dynamic keys are stored.")},
+                "For compatibility with Vault, which once had dynamic keys.",
             ),
             PathSpec(
                 "public_key",
@@ -198,7 +218,8 @@ class SshEngine:
                 "Finds the roles that generate one-time passwords for a server.",
             ),
         )
-        return with_effects(paths, [Effect("role.sign", "update sign/{role}", vault_routes("update issue/{role}"))])
+        sign = Effect("role.sign", "update sign/{role}", vault_routes("update issue/{role}"))
+        return with_effects(paths, [sign, zero_address.WRITE_ROLE])
 
     revokes_in_view = True
 
@@ -232,7 +253,7 @@ class SshEngine:
         data = ctx.data
         if await view.get("ca") is not None:
             raise FailedPrecondition(
-                "a CA is already configured: delete it first, if no server needs to trust it any more"
+                "keys are already configured: delete the CA first, if no server needs to trust it any more"
             )
         if data["private_key"]:
             private = await ctx.compute(keys.read_private, data["private_key"])
@@ -250,6 +271,10 @@ class SshEngine:
         """Delete the CA key, if it exists."""
         view.delete("ca")
         return Response()
+
+    async def tidy_dynamic_keys(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+        """Return Vault's response for a mount without dynamic keys."""
+        return Response(data={"message": "Removed 0 of 0 host keys."})
 
     # --- roles
 
@@ -270,9 +295,10 @@ class SshEngine:
     async def lookup(self, ctx: HandlerContext, view: StorageView) -> Response:
         """List the OTP roles that cover an IP address."""
         ip, role_names = passwords.address(ctx.data["ip"]), []
+        unrestricted = await zero_address.load_roles(view)
         async for name in paced(await all_names(view, "roles")):
             role = await find(view, f"roles/{name}", _ROLES.kind)
-            if isinstance(role, PasswordRole) and role.serves(ip):
+            if isinstance(role, PasswordRole) and (name in unrestricted or role.serves(ip)):
                 role_names.append(name)
         return Response(data={"roles": role_names})
 
@@ -295,11 +321,11 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
     """Sign a public key and return the response fields. Raise InvalidArgument if the role forbids the request."""
     data, kind = ctx.data, ctx.data["cert_type"] or USER
     if not (role.allow_host_certificates if kind == HOST else role.allow_user_certificates):
-        raise InvalidArgument(f"the role does not allow {kind} certificates", field="cert_type")
+        raise InvalidArgument(f"cert_type {kind} is not allowed by role", field="cert_type")
     public = keys.read_public(public_key)
     keys.check_length(public, role.allowed_user_key_lengths)
     if data["key_id"] and not role.allow_user_key_ids:
-        raise InvalidArgument("the role does not allow setting key_id", field="key_id")
+        raise InvalidArgument("setting key_id is not allowed by role", field="key_id")
     valid_principals = principals(role, kind, data["valid_principals"], ctx.caller)
     max_ttl_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
     ttl_s = resolve_ttl(role, data["ttl"], ctx.mount_ttl_s or max_ttl_s, max_ttl_s)
@@ -356,7 +382,7 @@ def _role_to_response(role: Role | PasswordRole) -> dict[str, Any]:
 async def _authority(view: StorageView) -> Authority:
     authority = await find(view, "ca", Authority)
     if authority is None:
-        raise InvalidArgument("no CA is configured: create one at config/ca")
+        raise InvalidArgument("keys haven't been configured yet: create a CA at config/ca")
     return authority
 
 

@@ -113,9 +113,11 @@ def pem_of(private: bytes) -> str:
 
 
 def read_public(text: str) -> SshPublicKey:
-    """Parse an OpenSSH public key. Raise InvalidArgument if it is invalid or unsupported."""
+    """Parse an OpenSSH public key, or only its base64 part. Raise InvalidArgument if it is invalid or unsupported."""
     words = text.split()
     try:
+        if len(words) == 1:
+            words = _line(base64.b64decode(words[0], validate=True)).split()
         key = serialization.load_ssh_public_key(" ".join(words).encode())
     except (ValueError, UnsupportedAlgorithm):
         key = None

@@ -15,6 +15,7 @@ import msgspec
 
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.forms import Networks, contained
+from holdfast.engines.ssh import zero_address
 from holdfast.engines.ssh.role import allows_all, check_literals
 from holdfast.proto.errors import Corruption, InvalidArgument
 
@@ -83,8 +84,8 @@ def check_otp_patterns(role: PasswordRole) -> None:
 async def password(ctx: HandlerContext, view: StorageView, role: PasswordRole) -> Response:
     """Generate a one-time password that expires with its lease."""
     ip, username = address(ctx.data["ip"]), ctx.data["username"] or role.default_user
-    if not role.serves(ip):
-        raise InvalidArgument("the role does not allow this IP address", field="ip")
+    if not role.serves(ip) and ctx.fields["role"] not in await zero_address.load_roles(view):
+        raise InvalidArgument("IP does not belong to role: see cidr_list and exclude_cidr_list", field="ip")
     if username != role.default_user and not allows_all(role.allowed_users) and username not in role.allowed_users:
         raise InvalidArgument("the role does not allow this username", field="username")
     key = str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
@@ -101,7 +102,7 @@ async def verify(ctx: HandlerContext, view: StorageView) -> Response:
     path = _path(ctx.data["otp"])
     record = await view.get(path)
     if record is None:
-        raise InvalidArgument("the one-time password is unknown, already used or expired", field="otp")
+        raise InvalidArgument("OTP not found: the password is unknown, already used or expired", field="otp")
     try:
         otp = msgspec.msgpack.decode(record, type=Password)
     except MALFORMED:

@@ -166,7 +166,10 @@ def principals(role: Role, kind: str, asked: Sequence[str], caller: Caller) -> t
         expanded = _expand_templates(allowed, caller, uses=templated)
         matches = partial(_is_host_of, role) if kind == HOST else str.__eq__
         if not all(any(matches(name, pattern) for pattern in expanded) for name in requested):
-            raise InvalidArgument("the role does not allow all of these valid_principals", field="valid_principals")
+            raise InvalidArgument(
+                "a name is not a valid value for valid_principals: see allowed_users or allowed_domains in the role",
+                field="valid_principals",
+            )
     return tuple(dict.fromkeys(requested))
 
 
@@ -175,7 +178,9 @@ def options(role: Role, requested: Mapping[str, str] | None) -> Mapping[str, str
     if not requested:
         return role.default_critical_options
     if role.allowed_critical_options and not requested.keys() <= set(role.allowed_critical_options):
-        raise InvalidArgument("the role does not allow all of these critical_options", field="critical_options")
+        raise InvalidArgument(
+            "critical options not on allowed list: see allowed_critical_options in the role", field="critical_options"
+        )
     return requested
 
 
@@ -183,7 +188,9 @@ def extensions(role: Role, requested: Mapping[str, str] | None, caller: Caller) 
     """Return the requested extensions or the role's defaults. Raise InvalidArgument if any is not allowed."""
     if requested:
         if not allows_all(role.allowed_extensions) and not requested.keys() <= set(role.allowed_extensions):
-            raise InvalidArgument("the role does not allow all of these extensions", field="extensions")
+            raise InvalidArgument(
+                "extensions are not on allowed list: see allowed_extensions in the role", field="extensions"
+            )
         return requested
     if not role.default_extensions_template:
         return role.default_extensions
@@ -198,7 +205,7 @@ def resolve_ttl(role: Role, requested: int | None, default_s: int, longest_s: in
     """
     max_ttl = role.max_ttl or longest_s
     if requested and requested > max_ttl:
-        raise InvalidArgument(f"ttl is longer than the {max_ttl} seconds that the role allows", field="ttl")
+        raise InvalidArgument(f"ttl is larger than maximum allowed: the role allows {max_ttl} seconds", field="ttl")
     return min(requested or role.ttl or default_s, max_ttl)
 
 

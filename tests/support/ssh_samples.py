@@ -1,6 +1,6 @@
 """The sample requests of the SSH engine, for the conformance kit."""
 
-from support.once import worked_out_once
+from support.once import asked_by_an_operator
 
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.ssh import SshEngine
@@ -37,9 +37,13 @@ SSH = Conformance(
         Sample("update", "roles/once", {"key_type": "otp", "default_user": "ada", "cidr_list": "10.0.0.0/8"}),
         Sample("update", "creds/once", {"ip": "10.1.2.3"}),
         Sample("update", "creds/once", {"ip": "192.0.2.1"}, refused=InvalidArgument),
+        Sample("update", "config/zeroaddress", {"roles": "once"}),
+        Sample("read", "config/zeroaddress", answers={"roles": ["once"]}),
+        Sample("delete", "config/zeroaddress"),
+        Sample("delete", "tidy/dynamic-keys"),
         Sample("update", "lookup", {"ip": "10.1.2.3"}, answers={"roles": ["once"]}),
         Sample("update", "verify", {"otp": "verify-echo-request"}, answers={"message": "verify-echo-response"}),
         Sample("update", "verify", {"otp": "another"}, refused=InvalidArgument),
     ],
-    context=worked_out_once,
+    context=asked_by_an_operator,
 )  # fmt: skip

@@ -6,13 +6,15 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.ssh_samples import PUBLIC
 
 from holdfast.core.request import Response
 from holdfast.engines.ssh import SshEngine, otp
 from holdfast.engines.ssh import role as ca_role
 from holdfast.engines.ssh.keys import new_key, public_of
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.storage.feature_level import FeatureLevel
 
 USERS = {"key_type": "ca", "allow_user_certificates": True}
 HOSTS = {"key_type": "ca", "allow_host_certificates": True}
@@ -257,7 +259,7 @@ async def test_a_stored_wildcard_among_other_entries_allows_only_those_entries(m
         {"valid_principals": "example.org", "cert_type": "host"},
         {"valid_principals": "ada", "extensions": {"permit-port-forwarding": ""}},
     ):
-        with pytest.raises(InvalidArgument, match="does not allow"):
+        with pytest.raises(InvalidArgument, match=r"not a valid value|not on allowed list"):
             await certificate(node, **request)
     role = {"key_type": "otp", "default_user": "ada", "allowed_users": "bob,*", "cidr_list": "10.0.0.0/8"}
     await node.ask("update", "ssh/roles/otp", role)
@@ -272,3 +274,37 @@ async def test_the_empty_strings_that_hvac_sends_for_unset_flags_and_durations_a
     assert not (await node.ask("read", "ssh/roles/r"))["allow_user_certificates"]
     request = {"public_key": PUBLIC, "valid_principals": "example.com", "cert_type": "host", "ttl": ""}
     assert (await node.ask("update", "ssh/sign/r", request, lenient=True))["signed_key"]
+
+
+OTP = {"key_type": "otp", "default_user": "ada", "cidr_list": "10.0.0.0/8"}
+
+
+async def test_a_recreated_role_does_not_inherit_the_zero_address() -> None:
+    node = await ssh(OTP)
+    await node.ask("update", "ssh/config/zeroaddress", {"roles": "r"})
+    assert await node.ask("update", "ssh/creds/r", {"ip": "2001:db8::1"})
+    await node.ask("delete", "ssh/roles/r")
+    await node.ask("update", "ssh/roles/r", OTP)
+    with pytest.raises(InvalidArgument, match="IP does not belong to role"):
+        await node.ask("update", "ssh/creds/r", {"ip": "2001:db8::1"})
+
+
+async def test_the_zero_address_cannot_widen_a_role_that_a_policy_protects() -> None:
+    node = await ssh(OTP)
+    await node.ask("update", "ssh/roles/other", OTP)
+    policy = 'path "ssh/*" { capabilities = ["update"] }\npath "ssh/roles/r" { capabilities = ["read"] }'
+    await node.ask("update", "sys/policies/acl/p", {"policy": policy})
+    token = await node.token_by("auth/token/create", {"policies": ["p"]})
+    await node.ask("update", "ssh/config/zeroaddress", {"roles": "other"}, token=token)
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", "ssh/config/zeroaddress", {"roles": "other,r"}, token=token)
+
+
+async def test_the_zero_address_needs_upgraded_nodes_and_valid_role_names() -> None:
+    node = await ssh(OTP)
+    for name in ("absent", "..", "r/x"):
+        with pytest.raises(InvalidArgument):
+            await node.ask("update", "ssh/config/zeroaddress", {"roles": name})
+    await set_level(node, FeatureLevel.V0_2)
+    with pytest.raises(FailedPrecondition):
+        await node.ask("update", "ssh/config/zeroaddress", {"roles": "r"})
