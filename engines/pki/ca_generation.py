@@ -1,4 +1,4 @@
-"""The endpoints that generate root CAs, keys and intermediate CSRs, and that sign intermediate CAs."""
+"""The endpoints that generate root CAs, keys and intermediate CSRs, and that sign other CAs."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
 from holdfast.engines.pki import encoding as forms
@@ -23,7 +24,7 @@ from holdfast.engines.pki.issuance import (
     urls_of,
 )
 from holdfast.engines.pki.issue_sign import CSR, ISSUER
-from holdfast.engines.pki.records import Certificate, Issuer, Key
+from holdfast.engines.pki.records import ALWAYS_ERR, Certificate, Issuer, Key
 from holdfast.engines.pki.role import SUBJECT, check_signature_bits, flag
 from holdfast.engines.pki.x509_builder import (
     LEGACY_ORDER,
@@ -96,6 +97,15 @@ INTERMEDIATE: Mapping[str, Field] = {
     "signature_bits": _KEY["signature_bits"],
     "use_pss": _KEY["use_pss"],
 }
+SELF_ISSUED: Mapping[str, Field] = {
+    "certificate": Text(
+        "The self-issued CA certificate to sign, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
+    ),
+    "issuer_ref": ISSUER,
+    "require_matching_certificate_algorithms": flag(
+        "Require the certificate and the issuer to have the same key type."
+    ),
+}
 
 
 async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
@@ -166,7 +176,7 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     ca_cert = x509.load_der_x509_certificate(issuer.certificate)
     warnings: list[str] = []
     not_after, issuer_not_after = _ca_not_after(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
-    if data["enforce_leaf_not_after_behavior"]:
+    if data["enforce_leaf_not_after_behavior"] or issuer.beyond == ALWAYS_ERR:
         not_after = limit_to_issuer_expiry(issuer, not_after)
     elif not_after > issuer_not_after:
         not_after = issuer_not_after
@@ -204,6 +214,40 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     if data["format"] != "der":  # as in Vault, the chain starts with the new CA
         body["ca_chain"] = [forms.pem(certificate), *body["ca_chain"]]
     return Response(data=body, warnings=(*warnings, *await _missing_url_warnings(view)))
+
+
+async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
+    """Cross-sign a self-issued CA certificate, such as the next root. As in Vault, the result is not stored."""
+    issuer_id, issuer = await records.resolve_issuer(
+        view, ctx.fields.get("issuer") or ctx.data["issuer_ref"], "issuing-certificates"
+    )
+    given = forms.read_certificates(ctx.data["certificate"], "certificate")
+    if len(given) != 1:
+        raise InvalidArgument("certificate must contain exactly one certificate", field="certificate")
+    original = given[0]
+    issuers.check_is_ca(original, "certificate")
+    if original.issuer != original.subject:
+        raise InvalidArgument(
+            "given certificate is not self-issued: use sign-intermediate with a CSR instead", field="certificate"
+        )
+    keys.check_public(original.public_key(), "certificate")
+    key_types = {
+        keys.type_and_bits(certificate.public_key())[0]
+        for certificate in (original, x509.load_der_x509_certificate(issuer.certificate))
+    }
+    if ctx.data["require_matching_certificate_algorithms"] and len(key_types) > 1:
+        raise InvalidArgument(
+            "the certificate and the issuer have different key types: unset require_matching_certificate_algorithms",
+            field="certificate",
+        )
+    signed = await ctx.compute(
+        certificates.reissue,
+        original.public_bytes(Encoding.DER),
+        await urls_of(view, issuer_id, issuer),
+        issuer.certificate,
+        await records.load_private_key(view, issuer),
+    )
+    return Response(data={"certificate": forms.pem(signed), "issuing_ca": forms.pem(issuer.certificate)})
 
 
 def _with_csr_values(
@@ -276,6 +320,7 @@ async def _subject(
     """Build a CA's subject. A reissued or cross-signed CA must keep its DN, or its certificates no longer chain."""
     subject = Subject(
         order=data["subject_order"] or VAULT_ORDER,
+        check_lengths=False,
         common_name=data["common_name"],
         serial_number=data["serial_number"],
         user_ids=data["user_ids"],

@@ -26,9 +26,9 @@ CRL: Mapping[str, Field] = {
     "ocsp_expiry": Duration("The validity period of an OCSP response."),
     "auto_rebuild": Boolean("Rebuild the CRL only shortly before it expires, instead of on each revocation."),
     "auto_rebuild_grace_period": Duration("How long before its expiry a CRL is rebuilt."),
-    "enable_delta": Boolean("Serve delta CRLs, which list the revocations since the last complete CRL."),
+    "enable_delta": Boolean("Accepted for compatibility: delta CRLs are always served."),
     "delta_rebuild_interval": Duration("Accepted for compatibility: delta CRLs are always current."),
-    "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", maximum=2**31),
+    "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", minimum=-1, maximum=2**31),
 }
 CLUSTER: Mapping[str, Field] = {
     "path": Text("The mount's URL, such as https://vault.example.com/v1/pki.", default=None),
@@ -43,7 +43,9 @@ _CRL_ATTRIBUTES = {
     "auto_rebuild_grace_period": "grace_s",
     "enable_delta": "delta",
     "delta_rebuild_interval": "delta_s",
+    "max_crl_entries": "max_entries",
 }
+_NO_UNIFIED_CRL = dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), False)
 
 
 async def read_urls(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
@@ -73,6 +75,7 @@ async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa:
             name: _format_duration(value) if _CRL_ATTRIBUTES[name].endswith("_s") else value
             for name, value in values.items()
         }
+        | _NO_UNIFIED_CRL
     )
 
 

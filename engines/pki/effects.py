@@ -38,6 +38,8 @@ UPDATE_ISSUER = _by_reference("issuer.update", "update issuer/{issuer}")
 PATCH_ISSUER = _by_reference("issuer.patch", "patch issuer/{issuer}")
 REVOKE_ISSUER = _by_reference("issuer.revoke", "update issuer/{issuer}/revoke")
 DELETE_ISSUER = _by_reference("issuer.delete", "delete issuer/{issuer}", "delete root")
+RESIGN_CRLS = _by_reference("issuer.resign_crls", "update issuer/{issuer}/resign-crls")
+SIGN_CRL = _by_reference("issuer.sign_crl", "update issuer/{issuer}/sign-revocation-list")
 RENAME_KEY = _by_reference("issuer_key.rename", "update key/{key}")
 DELETE_KEY = _by_reference("issuer_key.delete", "delete key/{key}", "delete root")
 
@@ -46,6 +48,8 @@ EFFECTS = (
     PATCH_ISSUER,
     REVOKE_ISSUER,
     DELETE_ISSUER,
+    RESIGN_CRLS,
+    SIGN_CRL,
     RENAME_KEY,
     DELETE_KEY,
     ISSUE,
@@ -59,6 +63,9 @@ EFFECTS = (
     ),
     Effect(
         "issuer.sign_intermediate", "update root/sign-intermediate", _vault_routes("issuer/{issuer}/sign-intermediate")
+    ),
+    Effect(
+        "issuer.sign_self_issued", "update root/sign-self-issued", _vault_routes("issuer/{issuer}/sign-self-issued")
     ),
     Effect(
         "issuer.generate_root",

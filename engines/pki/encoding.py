@@ -6,7 +6,9 @@ import base64
 import re
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.proto.errors import InvalidArgument
@@ -76,12 +78,37 @@ def read_csr(text: str) -> x509.CertificateSigningRequest:
     try:
         (block,) = csr_blocks
         request = x509.load_pem_x509_csr(block.encode())
-        valid, _ = request.is_signature_valid, request.extensions  # force parsing, to reject a bad CSR here
+        valid, _ = _verify_csr(request), request.extensions  # force parsing, to reject a bad CSR here
     except PARSE_ERRORS:
         raise InvalidArgument("csr is not a valid certificate signing request", field="csr") from None
     if not valid:
         raise InvalidArgument("the signature of csr does not match its public key", field="csr")
     return request
+
+
+def _verify_csr(request: x509.CertificateSigningRequest) -> bool:
+    """Return whether a CSR's signature is valid. Raise InvalidArgument if its hash is unsupported.
+
+    The library reports every SHA-1 signature as invalid. Like Vault, accept SHA-1: the signature only proves possession
+    of the key, and the certificate is signed with another hash.
+    """
+    if request.is_signature_valid:
+        return True
+    digest, key = request.signature_hash_algorithm, request.public_key()
+    if isinstance(digest, hashes.MD5):
+        raise InvalidArgument("csr is signed with MD5, which is insecure: create the CSR with SHA-256", field="csr")
+    if not isinstance(digest, hashes.SHA1):
+        return False
+    try:
+        if isinstance(key, rsa.RSAPublicKey):
+            key.verify(request.signature, request.tbs_certrequest_bytes, padding.PKCS1v15(), digest)
+        elif isinstance(key, ec.EllipticCurvePublicKey):
+            key.verify(request.signature, request.tbs_certrequest_bytes, ec.ECDSA(digest))
+        else:
+            return False
+    except InvalidSignature:
+        return False
+    return True
 
 
 def csr_der(request: x509.CertificateSigningRequest) -> bytes:

@@ -25,9 +25,9 @@ from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import ca_generation as authorities
 from holdfast.engines.pki import config_endpoints as settings
+from holdfast.engines.pki import crl_signing, issuers, ocsp, role
 from holdfast.engines.pki import fetch as reading
 from holdfast.engines.pki import issue_sign as issuing
-from holdfast.engines.pki import issuers, ocsp, role
 from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki import tidy as tidying
 from holdfast.engines.pki.acme import challenges
@@ -55,6 +55,8 @@ class PkiEngine:
     type = "pki"
     help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
     sole_routes = (
+        "acme/mgmt/account/keyid",
+        "acme/mgmt/account/keyid/{account}",
         "acme/new-eab",
         "certs",
         "certs/revoked",
@@ -160,12 +162,21 @@ def _public(pattern: str, handler: Handler, help_: str) -> PathSpec:
     return _path(pattern, help_, public=True, read=OperationSpec(handler, help_))
 
 
+def _default_issuer(pattern: str, handler: Handler, help_: str) -> PathSpec:
+    return _public(pattern, reading.empty_without_issuer(handler), help_)
+
+
 def _update(handler: Handler, help_: str, members: Mapping[str, Field] | None = None) -> OperationSpec:
     return OperationSpec(handler, help_, members or {})
 
 
 def _signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> OperationSpec:
     return OperationSpec(handler, help_, members, in_turn=False)
+
+
+def _stateless_signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> OperationSpec:
+    """Define a signing operation that stores nothing, so that any node can serve it."""
+    return OperationSpec(handler, help_, members, in_turn=False, reads=True)
 
 
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
@@ -190,18 +201,20 @@ async def _save_role(
 
 
 _PUBLIC = (
-    _public("ca", reading.issuer_der, "The default issuer's certificate, in DER."),
-    _public("ca/pem", reading.issuer_pem, "The default issuer's certificate, in PEM."),
-    _public("ca_chain", reading.chain, "The default issuer's CA chain."),
-    _public("crl", reading.crl_der, "The default issuer's CRL, in DER."),
-    _public("crl/pem", reading.crl_pem, "The default issuer's CRL, in PEM."),
-    _public("crl/delta", reading.delta_der, "The issuer's delta CRL, in DER: revocations since the last complete CRL."),
-    _public("crl/delta/pem", reading.delta_pem, "The default issuer's delta CRL, in PEM."),
-    _public(
-        "cert/{serial}",
-        reading.certificate,
-        "A certificate by serial number. ca, ca_chain and crl return those objects instead.",
+    _default_issuer("ca", reading.issuer_der, "The default issuer's certificate, in DER."),
+    _default_issuer("ca/pem", reading.issuer_pem, "The default issuer's certificate, in PEM."),
+    _default_issuer("ca_chain", reading.chain, "The default issuer's CA chain."),
+    _default_issuer("crl", reading.crl_der, "The default issuer's CRL, in DER."),
+    _default_issuer("crl/pem", reading.crl_pem, "The default issuer's CRL, in PEM."),
+    _default_issuer(
+        "crl/delta", reading.delta_der, "The issuer's delta CRL, in DER: revocations since the last complete CRL."
     ),
+    _default_issuer("crl/delta/pem", reading.delta_pem, "The default issuer's delta CRL, in PEM."),
+    _public("cert/ca", reading.ca_as_certificate, "The default issuer's certificate, in JSON."),
+    _public("cert/ca_chain", reading.chain_as_certificate, "The default issuer's CA chain, in JSON."),
+    _public("cert/crl", reading.crl_as_certificate, "The default issuer's CRL, in JSON."),
+    _public("cert/delta-crl", reading.delta_as_certificate, "The default issuer's delta CRL, in JSON."),
+    _public("cert/{serial}", reading.certificate, "A certificate by serial number."),
     _public("cert/{serial}/raw", reading.certificate_der, "A certificate, in DER."),
     _public("cert/{serial}/raw/pem", reading.certificate_pem, "A certificate, in PEM."),
     _public("issuer/{issuer}/json", reading.issuer_json, "An issuer's certificate and chain."),
@@ -285,6 +298,9 @@ _GENERATE_CSR = _update(
     authorities.generate_csr, "Generate a key and a CSR for an intermediate CA.", authorities.REQUEST
 )
 _INTERMEDIATE = _update(authorities.sign_intermediate, "Sign the CSR of an intermediate CA.", authorities.INTERMEDIATE)
+_SELF_ISSUED = _stateless_signing(
+    authorities.sign_self_issued, "Cross-sign a self-issued CA certificate.", authorities.SELF_ISSUED
+)
 _IMPORT_BUNDLE = _update(issuers.import_bundle, "Import CA certificates and keys.", issuers.BUNDLE)
 _SET_SIGNED = _update(issuers.import_bundle, "Import the signed certificate of an intermediate CA.", issuers.SIGNED)
 
@@ -311,6 +327,22 @@ _AUTHORITIES = (
     _path("config/ca", "Imports CA certificates and keys.", update=_IMPORT_BUNDLE),
     _path("root/sign-intermediate", "Signs intermediate CAs.", update=_INTERMEDIATE),
     _path("issuer/{issuer}/sign-intermediate", "Signs intermediate CAs with a specific issuer.", update=_INTERMEDIATE),
+    _path("root/sign-self-issued", "Cross-signs self-issued CA certificates.", sudo=True, update=_SELF_ISSUED),
+    _path(
+        "issuer/{issuer}/sign-self-issued",
+        "Cross-signs self-issued CA certificates with a specific issuer.",
+        update=_SELF_ISSUED,
+    ),
+    _path(
+        "issuer/{issuer}/resign-crls",
+        "Combines CRLs that the issuer signed, such as those of several clusters.",
+        update=_stateless_signing(crl_signing.resign_crls, "Combine CRLs and sign the result.", crl_signing.RESIGN),
+    ),
+    _path(
+        "issuer/{issuer}/sign-revocation-list",
+        "Signs CRLs whose entries the caller supplies.",
+        update=_stateless_signing(crl_signing.sign_revocation_list, "Sign a CRL.", crl_signing.SIGN),
+    ),
     _path("issuer/{issuer}/revoke", "Revokes an issuer.", update=_update(revoking.revoke_issuer, "Revoke the issuer.")),
     _path(
         "issuer/{issuer}",

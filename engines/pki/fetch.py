@@ -10,6 +10,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
+from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.names import scan, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
@@ -72,20 +73,44 @@ async def delta_pem(ctx: HandlerContext, view: StorageView) -> Response:
     return _raw(CRL_PEM, f"{forms.pem(await _load_crl(ctx, view, delta=True), _CRL)}\n".encode())
 
 
+async def ca_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the default issuer's certificate in the response format of cert/<serial>."""
+    _, issuer = await records.resolve_issuer(view, "default")
+    return Response(data=_issuer_response(forms.pem(issuer.certificate), issuer))
+
+
+async def chain_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    """Return the default issuer's CA chain in the response format of cert/<serial>."""
+    _, issuer = await records.resolve_issuer(view, "default")
+    return Response(data=_issuer_response(_bundle(issuer), issuer) | {"ca_chain": _bundle(issuer)})
+
+
+async def crl_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return the default issuer's CRL in the response format of cert/<serial>."""
+    return Response(data=_certificate_response(forms.pem(await _load_crl(ctx, view), _CRL), 0))
+
+
+async def delta_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return the default issuer's delta CRL in the response format of cert/<serial>."""
+    return Response(data=_certificate_response(forms.pem(await _load_crl(ctx, view, delta=True), _CRL), 0))
+
+
+def empty_without_issuer(handler: Handler) -> Handler:
+    """Make a raw endpoint return 204 while the mount has no default issuer.
+
+    Clients such as Consul and Terraform rely on this status to distinguish a mount without a CA from a missing mount.
+    """
+
+    async def handle(ctx: HandlerContext, view: StorageView) -> Response:
+        if not (await records.load_index(view)).issuer:
+            return Response(raw=RawBody(content_type=DER, body=b"", status=204))
+        return await handler(ctx, view)
+
+    return handle
+
+
 async def certificate(ctx: HandlerContext, view: StorageView) -> Response:
-    """Return a certificate by serial number. The names ca, ca_chain, crl and delta-crl return those objects."""
-    name = ctx.fields["serial"]
-    if name in ("crl", "delta-crl"):
-        crl = await _load_crl(ctx, view, delta=name != "crl")
-        return Response(data=_certificate_response(forms.pem(crl, _CRL), 0))
-    if name in ("ca", "ca_chain"):
-        issuer = await _issuer(ctx, view)
-        text = forms.pem(issuer.certificate) if name == "ca" else _bundle(issuer)
-        parsed = x509.load_der_x509_certificate(issuer.certificate)
-        extra = {"ca_chain": text} if name == "ca_chain" else {}
-        return Response(
-            data=_certificate_response(text, issuer.revoked) | {"authority_key_id": authority_key_id(parsed)} | extra
-        )
+    """Return a certificate by serial number."""
     record = await _load_certificate(ctx, view)
     parsed = x509.load_der_x509_certificate(record.certificate)
     extra = {"authority_key_id": authority_key_id(parsed), "issuer_id": record.issuer_id}
@@ -140,6 +165,11 @@ def _bundle(issuer: Issuer) -> str:
 
 def _raw(content_type: str, body: bytes) -> Response:
     return Response(raw=RawBody(content_type=content_type, body=body))
+
+
+def _issuer_response(text: str, issuer: Issuer) -> dict[str, Any]:
+    key_id = authority_key_id(x509.load_der_x509_certificate(issuer.certificate))
+    return _certificate_response(text, issuer.revoked) | {"authority_key_id": key_id}
 
 
 def _certificate_response(text: str, revoked: int) -> dict[str, Any]:

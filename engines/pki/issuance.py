@@ -130,8 +130,8 @@ def limit_to_issuer_expiry(issuer: Issuer, ends: int) -> int:
     if issuer.beyond == "truncate":
         return issuer_not_after
     raise InvalidArgument(
-        "the certificate would be valid for longer than its issuer: request a shorter ttl, or set"
-        " leaf_not_after_behavior=truncate on the issuer",
+        "cannot satisfy request, as TTL would result in notAfter beyond the expiration of the CA certificate: request"
+        " a shorter ttl, or set leaf_not_after_behavior=truncate on the issuer",
         field="ttl",
     )
 

@@ -141,6 +141,6 @@ def check_key(role: Role, kind: str, bits: int) -> None:
     if role.key_type == ANY_KEY:
         return
     if kind != role.key_type:
-        raise InvalidArgument(f"the role signs {role.key_type} keys only", field="csr")
+        raise InvalidArgument(f"role requires keys of type {role.key_type}", field="csr")
     if bits < role.key_bits:
         raise InvalidArgument(f"the role signs keys of at least {role.key_bits} bits", field="csr")

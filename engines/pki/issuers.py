@@ -22,11 +22,12 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import effects, keys, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance import URLS
-from holdfast.engines.pki.records import ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
-from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
+from holdfast.engines.pki.records import ALWAYS_ERR, ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
+from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS, default_algorithm
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 NAME = Text(
@@ -51,8 +52,9 @@ UPDATE_FIELDS: Mapping[str, Field] = {
         "A name that can be used instead of the id.", pattern=NAME.pattern, rule=NAME.rule, default=None
     ),
     "leaf_not_after_behavior": Text(
-        "What to do if a certificate would expire after the issuer.",
-        choices=("err", "truncate", "permit"),
+        "What to do if a certificate would expire after the issuer. always_enforce_err also rejects intermediate CAs,"
+        " which are otherwise shortened.",
+        choices=("err", ALWAYS_ERR, "truncate", "permit"),
         default=None,
     ),
     "revocation_signature_algorithm": Text(
@@ -128,7 +130,7 @@ async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
         if label != "CERTIFICATE":
             continue
         certificate = forms.read_certificate(block, field)
-        _check_is_ca(certificate, field)
+        check_is_ca(certificate, field)
         fingerprint = keys.fingerprint(keys.public_der(certificate.public_key()))
         index = await records.load_index(view)
         key_id = next((id_ for id_, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
@@ -195,6 +197,8 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         entry = msgspec.structs.replace(index.issuers[issuer_id], name=data["issuer_name"])
         _update_index(view, index, issuers={**index.issuers, issuer_id: entry})
     changes: dict[str, Any] = {}
+    if data["leaf_not_after_behavior"] == ALWAYS_ERR:
+        (await view.feature_level()).require(FeatureLevel.V0_3, f"leaf_not_after_behavior={ALWAYS_ERR}")
     if data["leaf_not_after_behavior"]:
         changes["beyond"] = data["leaf_not_after_behavior"]
     if data["revocation_signature_algorithm"] is not None:
@@ -222,7 +226,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
     """Return the canonical name of a signature algorithm. Raise InvalidArgument unless the issuer's key supports it."""
-    if not requested:
+    if requested in ("", _default_algorithm(issuer)):
         return ""
     key_type, _ = keys.type_and_bits(x509.load_der_x509_certificate(issuer.certificate).public_key())
     supported = {name.lower(): name for name, (kind, _, _) in SIGNATURE_ALGORITHMS.items() if kind == key_type}
@@ -233,6 +237,10 @@ async def _algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
         )
     (await view.feature_level()).require(FeatureLevel.V0_3, "revocation_signature_algorithm")
     return supported[requested.lower()]
+
+
+def _default_algorithm(issuer: Issuer) -> str:
+    return default_algorithm(x509.load_der_x509_certificate(issuer.certificate).public_key())
 
 
 async def remove(ctx: HandlerContext, view: StorageView) -> Response:
@@ -346,6 +354,7 @@ async def write_default_key(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
     entry, urls = (await records.load_index(view)).issuers[issuer_id], issuer.urls or Urls()
+    revocation = {"revocation_time": issuer.revoked, "revocation_time_rfc3339": rfc3339_of(issuer.revoked)}
     return {
         "issuer_id": issuer_id,
         "issuer_name": entry.name,
@@ -354,10 +363,10 @@ async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer)
         "ca_chain": [f"{forms.pem(der)}\n" for der in issuer.chain],
         "manual_chain": list(issuer.manual) or None,
         "leaf_not_after_behavior": issuer.beyond,
-        "revocation_signature_algorithm": issuer.revocation_algorithm,
-        "usage": ",".join(issuer.usage),
+        "revocation_signature_algorithm": issuer.revocation_algorithm or _default_algorithm(issuer),
+        "usage": ",".join(usage for usage in issuer.usage if not (issuer.revoked and usage == "issuing-certificates")),
         "revoked": bool(issuer.revoked),
-        **({"revocation_time": issuer.revoked} if issuer.revoked else {}),
+        **(revocation if issuer.revoked else {}),
         **{name: list(getattr(urls, name)) for name in URLS},
         "enable_aia_url_templating": urls.templating,
     }
@@ -406,7 +415,8 @@ def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bo
     return True
 
 
-def _check_is_ca(certificate: x509.Certificate, field: str) -> None:
+def check_is_ca(certificate: x509.Certificate, field: str) -> None:
+    """Raise InvalidArgument unless the certificate's basic constraints mark it as a CA."""
     try:
         is_ca = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:
@@ -421,7 +431,7 @@ def _check_name(name: str, known: Mapping[str, IndexEntry], field: str) -> None:
     if name == "default":
         raise InvalidArgument(f'{field} cannot be "default", which is a reserved name', field=field)
     if name and (name in known or any(entry.name == name for entry in known.values())):
-        raise InvalidArgument(f"{field} is already in use", field=field)
+        raise InvalidArgument(f"{field.replace('_', ' ')} already in use: choose another name", field=field)
 
 
 def _update_index(view: StorageView, there: Index, **changes: Any) -> None:

@@ -43,7 +43,8 @@ def common_name(role: Role, name: str, caller: Caller) -> str:
     if not name:
         if role.require_cn:
             raise InvalidArgument(
-                "common_name is missing: send one, or set require_cn=false on the role", field="common_name"
+                "the common_name field is required: send a name, or set require_cn=false on the role",
+                field="common_name",
             )
         return ""
     if "disabled" in role.cn_validations:
@@ -99,7 +100,14 @@ def subject(role: Role, data: Mapping[str, Any], cn: str) -> Subject:
     _check_each("serial_number", [serial] if serial else [], role.allowed_serial_numbers)
     _check_each("user_ids", users, role.allowed_user_ids)
     attributes = {name: getattr(role, name) for name in SUBJECT}
-    return Subject(order=role.subject_order, common_name=cn, serial_number=serial, user_ids=users, **attributes)
+    return Subject(
+        check_lengths=False,
+        order=role.subject_order,
+        common_name=cn,
+        serial_number=serial,
+        user_ids=users,
+        **attributes,
+    )
 
 
 def parse_requested_sans(data: Mapping[str, Any]) -> SubjectAltNames:

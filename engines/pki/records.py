@@ -27,6 +27,9 @@ from holdfast.core.plugin.records import save as save
 from holdfast.proto.errors import InvalidArgument
 
 USAGES = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")
+ALWAYS_ERR = "always_enforce_err"
+"""The leaf_not_after_behavior that applies "err" to intermediate CAs and ACME certificates too."""
+
 ISSUERS_MAX = 1000
 """The maximum number of issuers, and of keys, in a mount."""
 
@@ -56,7 +59,7 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The CRL and OCSP configuration.
 
     expiry_s, ocsp_expiry_s: the validity periods of a CRL and of an OCSP response.
-    delta_s: the delta_rebuild_interval parameter, stored for compatibility.
+    delta, delta_s, max_entries: enable_delta, delta_rebuild_interval and max_crl_entries, stored for compatibility.
     since: when the configuration was written (Unix time). Later CRLs have higher CRL numbers than earlier ones.
     """
 
@@ -68,6 +71,7 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     grace_s: int = 12 * 3600
     delta: bool = False
     delta_s: int = 15 * 60
+    max_entries: int = 100_000
     since: int = 0
 
 
@@ -137,7 +141,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     chain: the certificate, followed by its parent CAs in this mount or by the manual chain.
     manual: the issuer ids of the manual chain.
     usage: a subset of USAGES.
-    beyond: what to do if a certificate would expire after the issuer: err, truncate or permit.
+    beyond: what to do if a certificate would expire after the issuer: err, always_enforce_err, truncate or permit.
     urls: the issuer's own URLs, which override the mount's.
     revoked: the revocation time (Unix time), or 0.
     revocation_algorithm: the signature algorithm of CRLs and OCSP responses, or "" for the key's default.
@@ -209,7 +213,8 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
     issuer_id = resolve(mount_index.issuers, reference, mount_index.issuer)
     if not issuer_id:
         raise InvalidArgument(
-            "the mount has no default issuer: generate one at root/generate/internal, or import one at config/ca"
+            "no default issuer currently configured: generate a CA at root/generate/internal, or import a CA at"
+            " config/ca"
             if reference == "default"
             else "the mount has no such issuer",
             field="issuer_ref",

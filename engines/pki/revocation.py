@@ -23,10 +23,9 @@ from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, keys, records
-from holdfast.engines.pki import x509_builder as certificates
-from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
 from holdfast.engines.pki.records import Certificate, Issuer, Record
+from holdfast.engines.pki.x509_builder import CrlEntry, CrlTemplate, sign_crl
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 PAGE_SIZE = 500
@@ -159,8 +158,6 @@ async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) ->
     """Return an issuer's complete or delta CRL in DER."""
     _, issuer = await records.resolve_issuer(view, ctx.fields.get("issuer", "default"), "crl-signing")
     settings, now = (await records.load_settings(view)).crl, int(ctx.now.timestamp())
-    if delta and not settings.delta:
-        raise NotFound("delta CRLs are disabled: write enable_delta=true to config/crl")
     lists = await view.parsed(f"revoked/{issuer.authority}", CrlCache)
     summary = lists.revocations
     period = settings.expiry_s - settings.grace_s if settings.auto_rebuild else settings.expiry_s // 4
@@ -200,27 +197,14 @@ def _build_crl(
     algorithm: str,
 ) -> bytes:
     """Build and sign a CRL. `base` is the base CRL number for a delta CRL, or -1 for a complete CRL."""
-    ca_cert = parse_ca(issuer)
-    revoked = [
-        x509.RevokedCertificateBuilder()
-        .serial_number(int.from_bytes(serial))
-        .revocation_date(datetime.fromtimestamp(revoked_at, UTC))
-        .build()
-        for serial, revoked_at, _ in taken
-    ]
-    builder = (
-        x509.CertificateRevocationListBuilder(revoked_certificates=revoked)  # adding entries singly is quadratic
-        .issuer_name(ca_cert.subject)
-        .last_update(datetime.fromtimestamp(begins - CLOCK_SKEW_S, UTC))
-        .next_update(datetime.fromtimestamp(ends, UTC))
-        .add_extension(ca_cert.authority_id, critical=False)
-        .add_extension(x509.CRLNumber(number), critical=False)
+    template = CrlTemplate(
+        entries=tuple(CrlEntry(int.from_bytes(serial), revoked_at) for serial, revoked_at, _ in taken),
+        this_update=begins - CLOCK_SKEW_S,
+        next_update=ends,
+        number=number,
+        base_number=base,
     )
-    if base >= 0:
-        builder = builder.add_extension(x509.DeltaCRLIndicator(base), critical=True)
-    key = keys.load_signing_key(private)
-    digest, rsa_padding = certificates.signature_options(key, algorithm)
-    return builder.sign(key, digest, rsa_padding=rsa_padding).public_bytes(Encoding.DER)
+    return sign_crl(template, issuer, private, algorithm)
 
 
 async def rotate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
@@ -255,7 +239,9 @@ async def find_certificate(view: StorageView, pem: str, serial_number: str = "")
     if record is None and certificate is not None:
         record = await _record_if_issued_here(view, certificate)
     if record is None or serial is None:
-        raise InvalidArgument("this mount issued no certificate with this serial number", field="serial_number")
+        raise InvalidArgument(
+            "certificate not found: this mount issued no certificate with this serial number", field="serial_number"
+        )
     if any(entry.serial == forms.format_serial(serial) for entry in (await records.load_index(view)).issuers.values()):
         raise FailedPrecondition("the certificate belongs to an issuer: revoke it at issuer/<name>/revoke")
     return serial, record

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -17,6 +18,9 @@ from holdfast.proto.errors import InvalidArgument
 
 ANY_KEY = "any"
 JSON_ONLY, JSON_OR_CSR = "json", "json-csr"
+
+_PRINTABLE = re.compile(r"[A-Za-z0-9 '()+,./:=?-]+")
+"""ASN.1's PrintableString, in which a country is encoded."""
 
 
 def flag(help_: str, *, default: bool = False) -> Boolean:
@@ -199,6 +203,8 @@ def role_from_request(data: Mapping[str, Any], current: Role | None, level: Feat
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     check_signature_bits(role.signature_bits)
+    if not all(map(_PRINTABLE.fullmatch, role.country)):
+        raise InvalidArgument("country must be two-letter codes, such as DE", field="country")
     if role.generate_lease and role.no_store:
         raise InvalidArgument("no_store and generate_lease cannot both be true: choose one", field="no_store")
     bits = role.key_bits if role.key_type == ANY_KEY else keys.resolve_key_bits(role.key_type, role.key_bits)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from typing import Any
 
 import msgspec
 
@@ -45,6 +46,40 @@ _AUTO_TIDY_ATTRIBUTES = {
     "tidy_acme": "accounts",
     "acme_account_safety_buffer": "account_safety_s",
 }
+_ACCEPTED = 202
+
+# Vault's clients read the following fields. They describe work that Holdfast does not do, and have Vault's defaults.
+_UNUSED_SETTINGS: Mapping[str, Any] = {
+    "issuer_safety_buffer": 365 * 86_400,
+    "pause_duration": "0s",
+    "revocation_queue_safety_buffer": 48 * 3600,
+    "tidy_cert_metadata": False,
+    "tidy_cmpv2_nonce_store": False,
+    "tidy_cross_cluster_revoked_certs": False,
+    "tidy_expired_issuers": False,
+    "tidy_move_legacy_ca_bundle": False,
+    "tidy_revocation_queue": False,
+    "tidy_revoked_cert_issuer_associations": False,
+}
+_UNUSED_AUTO_TIDY_SETTINGS: Mapping[str, Any] = {
+    "maintain_stored_certificate_counts": False,
+    "max_startup_backoff_duration": 900,
+    "min_startup_backoff_duration": 300,
+    "publish_stored_certificate_count_metrics": False,
+}
+_UNUSED_STATUS: Mapping[str, Any] = {
+    "acme_account_revoked_count": 0,
+    "acme_orders_deleted_count": 0,
+    "cert_metadata_deleted_count": 0,
+    "cmpv2_nonce_deleted_count": 0,
+    "cross_revoked_cert_deleted_count": 0,
+    "current_cert_store_count": None,
+    "current_revoked_cert_count": None,
+    "error": None,
+    "message": None,
+    "missing_issuer_cert_count": 0,
+    "revocation_queue_deleted_count": 0,
+}
 
 
 class TidyOperation(Record, frozen=True, kw_only=True):
@@ -73,12 +108,14 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
     """Start a tidy operation, unless one is running."""
     data, latest = ctx.data, await records.find(view, "tidy", TidyOperation)
     if latest is not None and not latest.finished:
-        return Response(warnings=("a tidy operation is already running: see tidy-status",))
+        return Response(warnings=("a tidy operation is already running: see tidy-status",), status=_ACCEPTED)
     started = _new_operation(AutoTidy(**{_AUTO_TIDY_ATTRIBUTES[name]: data[name] for name in TIDY_FIELDS}), ctx.now)
     if not started.left:
-        return Response(warnings=("nothing to do: set tidy_cert_store, tidy_revoked_certs or tidy_acme to true",))
+        return Response(
+            warnings=("nothing to do: set tidy_cert_store, tidy_revoked_certs or tidy_acme to true",), status=_ACCEPTED
+        )
     records.save(view, "tidy", started)
-    return Response(warnings=("the tidy operation has started in the background: see tidy-status",))
+    return Response(warnings=("the tidy operation has started in the background: see tidy-status",), status=_ACCEPTED)
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
@@ -90,32 +127,39 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
     return await status(ctx, view)
 
 
-async def status(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+async def status(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the progress of the latest tidy operation."""
     latest = await records.find(view, "tidy", TidyOperation)
     if latest is None:
-        return Response(data={"state": "Inactive"})
-    return Response(
-        data={
-            "state": "Finished" if latest.finished else "Running",
-            "tidy_cert_store": latest.certificates,
-            "tidy_revoked_certs": latest.revoked,
-            "safety_buffer": latest.safety_s,
-            "time_started": _time(latest.started),
-            "time_finished": _time(latest.finished),
-            "cert_store_deleted_count": latest.removed,
-            "revoked_cert_deleted_count": latest.unlisted,
-            "error": None,
-            "tidy_acme": latest.accounts,
-            "acme_account_deleted_count": latest.accounts_removed,
-        }
-    )
+        fields = _operation_to_response(_new_operation(AutoTidy(), ctx.now))
+        return Response(data=dict.fromkeys(fields) | {"state": "Inactive"})
+    return Response(data=_operation_to_response(latest))
+
+
+def _operation_to_response(operation: TidyOperation) -> dict[str, Any]:
+    return {
+        "state": "Running" if not operation.finished else "Cancelled" if operation.left else "Finished",
+        "tidy_cert_store": operation.certificates,
+        "tidy_revoked_certs": operation.revoked,
+        "safety_buffer": operation.safety_s,
+        "time_started": _time(operation.started),
+        "time_finished": _time(operation.finished),
+        "last_auto_tidy_finished": _time(operation.finished),  # as in Vault, a manual operation also counts
+        "cert_store_deleted_count": operation.removed,
+        "revoked_cert_deleted_count": operation.unlisted,
+        "tidy_acme": operation.accounts,
+        "acme_account_safety_buffer": operation.account_safety_s,
+        "acme_account_deleted_count": operation.accounts_removed,
+        **_UNUSED_SETTINGS,
+        **_UNUSED_STATUS,
+    }
 
 
 async def read_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """Return the auto-tidy configuration."""
     config = (await records.load_settings(view)).tidy
-    return Response(data={name: getattr(config, attribute) for name, attribute in _AUTO_TIDY_ATTRIBUTES.items()})
+    values = {name: getattr(config, attribute) for name, attribute in _AUTO_TIDY_ATTRIBUTES.items()}
+    return Response(data={**values, **_UNUSED_SETTINGS, **_UNUSED_AUTO_TIDY_SETTINGS})
 
 
 async def write_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:

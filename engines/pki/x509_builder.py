@@ -1,11 +1,12 @@
-"""Building and signing of certificates and CSRs. These functions use no storage and can run in a worker thread."""
+"""Building and signing of certificates, CSRs and CRLs. These functions use no storage and can run in a thread."""
 
 from __future__ import annotations
 
 import ipaddress
+import warnings
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 from cryptography import x509
@@ -23,6 +24,12 @@ from holdfast.proto.errors import InvalidArgument
 
 Digest = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
 EncodedExtension = tuple[str, bool, bytes]
+Builder = TypeVar(
+    "Builder", x509.CertificateBuilder, x509.CertificateRevocationListBuilder, x509.RevokedCertificateBuilder
+)
+
+# Vault issues certificates whose subject exceeds RFC 5280's lengths. The library warns whenever it handles such a name.
+warnings.filterwarnings("ignore", "Attribute's length must be", UserWarning)
 
 USER_ID = x509.ObjectIdentifier("0.9.2342.19200300.100.1.1")
 
@@ -84,22 +91,32 @@ _EXT_KEY_USAGE_OIDS = {
     "microsoftservergatedcrypto": "1.3.6.1.4.1.311.10.3.3",
     "netscapeservergatedcrypto": "2.16.840.1.113730.4.1",
 }
-_NOT_COPIED = {
-    x509.BasicConstraints.oid,
-    x509.KeyUsage.oid,
-    x509.SubjectKeyIdentifier.oid,
+_ISSUER_EXTENSIONS = {
     x509.AuthorityKeyIdentifier.oid,
     x509.AuthorityInformationAccess.oid,
     x509.CRLDistributionPoints.oid,
     x509.FreshestCRL.oid,
+}
+"""The extensions that describe a certificate's issuer."""
+
+_NOT_COPIED = {
+    *_ISSUER_EXTENSIONS,
+    x509.BasicConstraints.oid,
+    x509.KeyUsage.oid,
+    x509.SubjectKeyIdentifier.oid,
     x509.NameConstraints.oid,
 }
 
 
 class Subject(msgspec.Struct, frozen=True, kw_only=True):
-    """The attributes of a certificate's subject. `order` is a key of SUBJECT_ORDERS."""
+    """The attributes of a certificate's subject.
+
+    order: a key of SUBJECT_ORDERS.
+    check_lengths: enforce RFC 5280's lengths of the common name (up to 64) and the country (2). Vault does not.
+    """
 
     order: str = LEGACY_ORDER
+    check_lengths: bool = True
     common_name: str = ""
     country: tuple[str, ...] = ()
     organization: tuple[str, ...] = ()
@@ -164,6 +181,29 @@ class CertificateTemplate(msgspec.Struct, frozen=True, kw_only=True):
     urls: Urls = Urls()
 
 
+class CrlEntry(NamedTuple):
+    """A revoked certificate. `revoked` is a Unix time."""
+
+    serial: int
+    revoked: int
+    extensions: tuple[EncodedExtension, ...] = ()
+
+
+class CrlTemplate(msgspec.Struct, frozen=True, kw_only=True):
+    """The contents of a CRL to be signed.
+
+    this_update, next_update: Unix times.
+    base_number: the number of the base CRL for a delta CRL, or -1 for a complete CRL.
+    """
+
+    entries: tuple[CrlEntry, ...]
+    this_update: int
+    next_update: int
+    number: int
+    base_number: int = -1
+    extensions: tuple[EncodedExtension, ...] = ()
+
+
 def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> bytes:
     """Sign a certificate and return it in DER. `key`, if set, replaces the CA's private key.
 
@@ -186,8 +226,7 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
         for extension, critical in _extensions(plan, public, signer, unnamed=not list(subject)):
             if extension.oid.dotted_string not in replaced:
                 builder = builder.add_extension(extension, critical)
-        for oid, critical, value in plan.extensions:
-            builder = builder.add_extension(x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), critical)
+        builder = _add_extensions(builder, plan.extensions)
         key = key or keys.load_signing_key(authority.private)
         certificate = builder.sign(
             key,
@@ -197,6 +236,69 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
     except (ValueError, TypeError, OverflowError) as error:
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
     return certificate.public_bytes(Encoding.DER)
+
+
+def reissue(certificate: bytes, urls: Urls, issuer: bytes, private: bytes) -> bytes:
+    """Sign a DER certificate with another CA, replacing only the issuer's name, key identifier and URLs.
+
+    Raise InvalidArgument if a value cannot be encoded in X.509.
+    """
+    original, signer, key = (
+        x509.load_der_x509_certificate(certificate),
+        parse_ca(issuer),
+        keys.load_signing_key(private),
+    )
+    try:
+        builder = x509.CertificateBuilder(
+            issuer_name=signer.subject,
+            subject_name=original.subject,
+            public_key=original.public_key(),
+            not_valid_before=original.not_valid_before_utc,
+            not_valid_after=original.not_valid_after_utc,
+            extensions=[extension for extension in original.extensions if extension.oid not in _ISSUER_EXTENSIONS],
+        ).serial_number(original.serial_number)
+        for extension, critical in ((signer.authority_id, False), *_url_extensions(urls)):
+            builder = builder.add_extension(extension, critical)
+        return builder.sign(key, digest(key, 0)).public_bytes(Encoding.DER)
+    except (ValueError, TypeError, OverflowError) as error:
+        raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}", field="certificate") from None
+
+
+def sign_crl(template: CrlTemplate, issuer: bytes, private: bytes, algorithm: str) -> bytes:
+    """Sign a CRL and return it in DER. Raise InvalidArgument if a value cannot be encoded in X.509.
+
+    algorithm: a name in SIGNATURE_ALGORITHMS, or "" for the key's default.
+    """
+    signer, key = parse_ca(issuer), keys.load_signing_key(private)
+    signature_hash, rsa_padding = signature_options(key, algorithm)
+    try:
+        revoked = [
+            _add_extensions(x509.RevokedCertificateBuilder(), entry.extensions)
+            .serial_number(entry.serial)
+            .revocation_date(datetime.fromtimestamp(entry.revoked, UTC))
+            .build()
+            for entry in template.entries
+        ]
+        builder = (
+            x509.CertificateRevocationListBuilder(revoked_certificates=revoked)  # adding entries singly is quadratic
+            .issuer_name(signer.subject)
+            .last_update(datetime.fromtimestamp(template.this_update, UTC))
+            .next_update(datetime.fromtimestamp(template.next_update, UTC))
+            .add_extension(signer.authority_id, critical=False)
+            .add_extension(x509.CRLNumber(template.number), critical=False)
+        )
+        if template.base_number >= 0:
+            builder = builder.add_extension(x509.DeltaCRLIndicator(template.base_number), critical=True)
+        crl = _add_extensions(builder, template.extensions).sign(key, signature_hash, rsa_padding=rsa_padding)
+    except (ValueError, OverflowError):
+        raise InvalidArgument("the CRL cannot be encoded: a serial number, an OID or a time is not valid") from None
+    return crl.public_bytes(Encoding.DER)
+
+
+def _add_extensions(builder: Builder, extensions: Iterable[EncodedExtension]) -> Builder:
+    for oid, critical, value in extensions:
+        builder = builder.add_extension(x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), value), critical)
+    return builder
 
 
 def build_csr(
@@ -226,7 +328,7 @@ def build_csr(
 def digest(key: object, bits: int) -> Digest | None:
     """Return the signature hash, or None for Ed25519. If `bits` is 0, match an EC key's size; RSA uses SHA-256."""
     if isinstance(key, ec.EllipticCurvePrivateKey) and not bits:
-        bits = 256 if key.key_size <= 256 else 384 if key.key_size <= 384 else 512
+        bits = _matching_hash_bits(key.key_size)
     return _DIGESTS[bits or 256]() if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
 
 
@@ -234,6 +336,18 @@ def signature_options(key: object, algorithm: str) -> tuple[Digest | None, paddi
     """Return the hash and the RSA padding for a name in SIGNATURE_ALGORITHMS, or the key's defaults for ""."""
     _, bits, pss = SIGNATURE_ALGORITHMS[algorithm] if algorithm else ("", 0, False)
     return digest(key, bits), _padding(key, bits, pss=pss)
+
+
+def default_algorithm(public: PublicKeyTypes) -> str:
+    """Return the name of the signature algorithm that `signature_options` selects for a key by default."""
+    kind, bits = keys.type_and_bits(public)
+    if kind == "ec":
+        return f"ECDSAWithSHA{_matching_hash_bits(bits)}"
+    return "SHA256WithRSA" if kind == "rsa" else "Ed25519" if kind else ""
+
+
+def _matching_hash_bits(curve_bits: int) -> int:
+    return 256 if curve_bits <= 256 else 384 if curve_bits <= 384 else 512
 
 
 def _padding(key: object, bits: int, *, pss: bool) -> padding.PSS | None:
@@ -251,7 +365,9 @@ def name_of(subject: Subject) -> x509.Name:
         if not value:
             continue
         values = [value] if isinstance(value, str) else dict.fromkeys(value)
-        attributes = [x509.NameAttribute(_ATTRIBUTES[attribute], item) for item in values]
+        attributes = [
+            x509.NameAttribute(_ATTRIBUTES[attribute], item, _validate=subject.check_lengths) for item in values
+        ]
         parts += [[item] for item in attributes] if attribute == "user_ids" else [attributes]
     return x509.Name(map(x509.RelativeDistinguishedName, parts))
 
@@ -384,5 +500,5 @@ def _reason(error: Exception) -> str:
     """Describe an encoding error without the library's message, which may quote a value."""
     text = str(error)
     if "length" in text.lower():
-        return "a subject attribute is empty or too long (a common name can have at most 64 characters)"
+        return "a subject attribute has an invalid length (a common name has up to 64 characters, and a country 2)"
     return "a name, an OID or a time is not valid in X.509"

@@ -34,6 +34,16 @@ def authority(common_name: str) -> tuple[str, str]:
     return forms.pem(made), keys.export_private_key(private, pem=True, pkcs8=True).decode()
 
 
+SHA1_CSR = """-----BEGIN CERTIFICATE REQUEST-----
+MIHRMHsCAQAwGTEXMBUGA1UEAwwOYi5leGFtcGxlLnRlc3QwWTATBgcqhkjOPQIB
+BggqhkjOPQMBBwNCAARvdw7f8SPZK0oVPPr1es4JDCDIugQutB93VOufyiAziYR/
+0QyMM3JypLpCt0Q69Vr0SAOMJ3Mh7sgcX2h8xSLDoAAwCQYHKoZIzj0EAQNHADBE
+AiBWTm1+9RzcIvq8wLzlCzIlGb9qtUs305EGUTRuu1SKDQIge1RfI9oo12l/J3Z+
+YfnNgd1XnjG+ZurNIz8amkA/LAE=
+-----END CERTIFICATE REQUEST-----
+"""
+"""A CSR for b.example.test from `openssl req -sha1`. The cryptography library does not sign with SHA-1."""
+
 _CERTIFICATE, _KEY = authority("Another")
 _REQUEST = request("web.example.com")
 _ID = f"1-{'0' * 32}"
@@ -99,7 +109,7 @@ class OneDirectory(PkiEngine):
 PKI = Conformance(
     OneDirectory,
     [
-        Sample("read", "ca/pem", refused=NotFound),
+        Sample("read", "cert/ca", refused=InvalidArgument),
         Sample("list", "issuers", refused=NotFound),
         Sample("update", "root/generate/elsewhere", _ROOT, refused=InvalidArgument),
         Sample("update", "root/generate/internal", _ROOT),
@@ -154,10 +164,10 @@ PKI = Conformance(
         Sample("update", "ocsp", {"request": "MEMw"}),
         *(Sample("read", f"config/{name}") for name in ("urls", "crl", "cluster")),
         *(Sample("read", f"crl/{name}") for name in ("pem", "rotate", "rotate-delta")),
-        *(Sample("read", f"crl/{name}", refused=NotFound) for name in ("delta", "delta/pem")),
+        *(Sample("read", f"crl/{name}") for name in ("delta", "delta/pem")),
         *(Sample("read", f"issuer/first/{name}") for name in ("der", "pem", "json", "crl", "crl/der", "crl/pem")),
-        *(Sample("read", f"issuer/first/crl/{name}", refused=NotFound) for name in ("delta", "delta/der", "delta/pem")),
-        *(Sample("read", name) for name in ("ca", "cert/ca")),
+        *(Sample("read", f"issuer/first/crl/{name}") for name in ("delta", "delta/der", "delta/pem")),
+        *(Sample("read", name) for name in ("ca", "cert/ca", "cert/ca_chain", "cert/crl", "cert/delta-crl")),
         *(Sample("read", f"cert/11:22/{name}", refused=NotFound) for name in ("raw", "raw/pem")),
         Sample("list", "certs/revoked", refused=NotFound),
         Sample("update", "issuer/first/issue/web", {"common_name": "web.example.com"}),
@@ -166,6 +176,10 @@ PKI = Conformance(
         Sample("update", "issuer/first/sign-verbatim/web", {"csr": _REQUEST}),
         Sample("update", "sign-verbatim/web", {"csr": _REQUEST}),
         Sample("update", "issuer/first/sign-intermediate", {"csr": _REQUEST, "common_name": "Below"}),
+        Sample("update", "root/sign-self-issued", {"certificate": _CERTIFICATE}),
+        Sample("update", "issuer/first/sign-self-issued", {"certificate": _CERTIFICATE}),
+        Sample("update", "issuer/first/resign-crls", {"crl_number": 1}),
+        Sample("update", "issuer/first/sign-revocation-list", {"crl_number": 2}),
         Sample("update", "issuers/generate/root/internal", _ROOT | {"issuer_name": "second"}),
         Sample("update", "root/rotate/internal", _ROOT | {"issuer_name": "third"}),
         Sample("update", "issuers/generate/intermediate/internal", {"common_name": "Below", "key_type": "ec"}),
@@ -180,6 +194,9 @@ PKI = Conformance(
         *(Sample("read", f"acme/{name}") for name in ("directory", "new-nonce")),
         Sample("update", "acme/new-eab"),
         *(Sample("update", f"acme/{name}", {"protected": "e30"}) for name in _BY_ACME),
+        Sample("list", "acme/mgmt/account/keyid", refused=NotFound),
+        Sample("read", "acme/mgmt/account/keyid/none", refused=NotFound),
+        Sample("update", "acme/mgmt/account/keyid/none", {"status": "revoked"}, refused=NotFound),
         Sample("list", "eab"),
         Sample("delete", "eab/none"),
         Sample("delete", "roles/web"),

@@ -32,7 +32,7 @@ async def new_account(request: AcmeRequest) -> AcmeResponse:
         existing = await account_of(request.view, existing_id.decode())
         assert existing is not None, "the index names what is there"
         if existing.status != store.VALID:
-            raise Problem("unauthorized", "the account of this key was deactivated")
+            raise Problem("unauthorized", f"the account of this key was {existing.status}")
         return _account_response(request, existing_id.decode(), existing)
     if payload.get("onlyReturnExisting"):
         raise Problem("accountDoesNotExist", "no account with this key exists in this directory")
@@ -44,6 +44,7 @@ async def new_account(request: AcmeRequest) -> AcmeResponse:
         binding=binding,
         agreed=bool(payload.get("termsOfServiceAgreed")),
         used=request.now,
+        created=request.now,
     )
     account_id = request.ctx.random_bytes(16).hex()
     if binding:
@@ -63,6 +64,7 @@ def record_account_use(request: AcmeRequest) -> None:
 async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[str, int]:
     """Examine one page of accounts, and delete those that have been unused for max_ttl plus `safety_s`.
 
+    A revoked account is retained, so that its key cannot register again.
     Return the cursor for the next page ("" after the last page) and the number of deleted accounts.
     """
     names, removed = await view.list("acme/accounts", after=after, limit=_PAGE), 0
@@ -71,7 +73,7 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
         account = await records.find(view, f"acme/accounts/{name}", Account)
         if account is not None and not account.used:
             records.save(view, f"acme/accounts/{name}", msgspec.structs.replace(account, used=now))
-        elif account is not None and account.used < before:
+        elif account is not None and account.used < before and account.status != store.REVOKED:
             view.delete(f"acme/accounts/{name}")
             view.delete(f"acme/keys/{jws.thumbprint(account.key)}/{store.directory_hash(account.directory)}")
             removed += 1

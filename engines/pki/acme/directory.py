@@ -194,7 +194,7 @@ async def _verify_request(
         raise Problem("accountDoesNotExist", "the account does not exist in this directory")
     jws.check(message, account.key)
     if account.status != store.VALID:
-        raise Problem("unauthorized", "the account was deactivated")
+        raise Problem("unauthorized", f"the account was {account.status}")
     if directory.config.eab_policy == "always-required" and not account.binding:
         raise Problem(
             "externalAccountRequired", "the account has no external account binding, which eab_policy now requires"

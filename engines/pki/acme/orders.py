@@ -11,7 +11,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin import Caller
+from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuance as signing
@@ -97,7 +97,7 @@ async def list_orders(request: AcmeRequest) -> AcmeResponse:
 async def finalize(asked: AcmeRequest) -> AcmeResponse:
     """Sign the CSR of an order whose authorizations are all valid."""
     order_id, order = await _load_own_order(asked)
-    status, _ = await _status(asked, order)
+    status, _ = await order_status(asked.view, order, asked.now)
     if status != store.READY:
         raise Problem("orderNotReady", f"the order is {status}: all its authorizations must be valid first")
     role = asked.directory.role
@@ -166,13 +166,13 @@ async def _load_own_order(request: AcmeRequest) -> tuple[str, Order]:
     return order_id, order
 
 
-async def _status(request: AcmeRequest, order: Order) -> tuple[str, Mapping[str, Any] | None]:
+async def order_status(view: StorageView, order: Order, now: int) -> tuple[str, Mapping[str, Any] | None]:
     """Return an order's status, derived from its authorizations, and the problem that invalidated it, if any."""
     if order.certificate:
         return store.VALID, None
-    if order.expires <= request.now:
+    if order.expires <= now:
         return store.INVALID, malformed("the order has expired: create a new order").to_response
-    authorizations = [await store.load(request.view, "authz", authz, Authorization) for authz in order.authorizations]
+    authorizations = [await store.load(view, "authz", authz, Authorization) for authz in order.authorizations]
     for authz in authorizations:
         if authz.status in (store.INVALID, store.DEACTIVATED):
             return store.INVALID, authz.problem
@@ -181,7 +181,7 @@ async def _status(request: AcmeRequest, order: Order) -> tuple[str, Mapping[str,
 
 async def _order_response(request: AcmeRequest, order_id: str, order: Order, status: int = 200) -> AcmeResponse:
     url = request.url("order", order_id)
-    state, problem = await _status(request, order)
+    state, problem = await order_status(request.view, order, request.now)
     body: dict[str, Any] = {
         "status": state,
         "expires": rfc3339(datetime.fromtimestamp(order.expires, UTC)),

@@ -22,8 +22,9 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.forms import Networks
+from holdfast.core.plugin.names import PAGING
 from holdfast.engines.pki import records
-from holdfast.engines.pki.acme import accounts, challenges, directory, nonces, orders, store
+from holdfast.engines.pki.acme import accounts, challenges, directory, management, nonces, orders, store
 from holdfast.engines.pki.acme import revoke_cert as revoking
 from holdfast.engines.pki.acme.directory import signed_handler
 from holdfast.engines.pki.acme.store import Config
@@ -110,6 +111,18 @@ def paths() -> Iterator[PathSpec]:
     yield _path("eab", "Unused external account binding (EAB) keys.", list_eab)
     delete_eab = {Operation.DELETE: OperationSpec(accounts.delete_eab_key, "Delete an EAB key.")}
     yield _path("eab/{binding}", "An external account binding (EAB) key.", delete_eab)
+    list_accounts = {Operation.LIST: OperationSpec(management.list_accounts, "List the ACME accounts' ids.", PAGING)}
+    yield _path("acme/mgmt/account/keyid", "The ACME accounts.", list_accounts)
+    yield _path(
+        "acme/mgmt/account/keyid/{account}",
+        "An ACME account.",
+        {
+            Operation.READ: OperationSpec(management.read_account, "Read the account and its orders."),
+            Operation.UPDATE: OperationSpec(
+                management.write_status, "Revoke or reinstate the account.", management.STATUS
+            ),
+        },
+    )
     for base in _DIRECTORIES:
         read_directory = {
             Operation.READ: OperationSpec(directory.read_directory, "Read the URLs of the ACME endpoints.")

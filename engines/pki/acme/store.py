@@ -36,6 +36,7 @@ PENDING, PROCESSING, READY, VALID, INVALID, DEACTIVATED = (
     "invalid",
     "deactivated",
 )
+REVOKED = "revoked"
 
 T = TypeVar("T", bound=Record)
 
@@ -66,6 +67,7 @@ class Account(Record, frozen=True, kw_only=True):
     directory: the directory in which the account was created.
     binding: the id of the account's EAB key, if any.
     used: the Unix time of the account's creation or latest order, accurate to a day. 0 if unknown.
+    created, revoked: the Unix times of the account's creation and of its revocation by an operator, or 0.
     """
 
     key: str
@@ -75,6 +77,8 @@ class Account(Record, frozen=True, kw_only=True):
     status: str = VALID
     binding: str = ""
     used: int = 0
+    created: int = 0
+    revoked: int = 0
 
 
 class EabKey(Record, frozen=True, kw_only=True):

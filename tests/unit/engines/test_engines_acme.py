@@ -396,3 +396,31 @@ async def test_what_a_node_forgot_is_looked_at_by_another_and_what_ended_is_remo
     with pytest.raises(Refused, match="malformed"):
         await client.ask(order["location"])
     assert (await client.ask(f"{client.directory}/orders"))["orders"] == []
+
+
+async def test_an_operator_can_inspect_revoke_and_reinstate_an_account() -> None:
+    made = await node()
+    client = await AcmeClient(made, "roles/r/acme").register(contact=["mailto:ada@example.com"])
+    await client.certificate("www.example.com")
+    (account_id,) = (await made.ask("list", "pki/acme/mgmt/account/keyid"))["keys"]
+    path = f"pki/acme/mgmt/account/keyid/{account_id}"
+    with pytest.raises((Unauthenticated, PermissionDenied)):
+        await made.ask("read", path, token="")
+    account = await made.ask("read", path)
+    (order,) = account["orders"]
+    assert (account["contacts"], order["identifiers"]) == (["mailto:ada@example.com"], ["www.example.com"])
+    assert await made.ask("read", f"pki/cert/{order['cert_serial_number']}")
+
+    assert (await made.ask("update", path, {"status": "revoked"}))["revoked_time"]
+    with pytest.raises(Refused, match="unauthorized"):
+        await client.order("www.example.com")
+    assert not (await made.ask("update", path, {"status": "valid"}))["revoked_time"]
+    await client.order("www.example.com")
+
+    await made.ask("update", path, {"status": "revoked"})
+    await made.ask("update", "pki/tidy", {"tidy_acme": True})
+    made.time += 400 * 86_400
+    await work(made)
+    await made.ask("update", "pki/tidy", {"tidy_acme": True})
+    await work(made)
+    assert (await made.ask("read", path))["status"] == "revoked", "tidy retains a revoked account"

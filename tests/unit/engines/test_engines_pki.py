@@ -101,13 +101,12 @@ async def test_a_role_says_which_names_are_allowed(role: dict[str, Any], name: s
         {"user_ids": "me"},
         {"not_after": "2020-01-01T00:00:00Z"},
         {"not_after": "tomorrow"},
-        {"common_name": f"{'a' * 63}.example.com"},
     ],
 )
 async def test_what_a_role_does_not_allow_is_refused(data: dict[str, str]) -> None:
     node = await pki()
     with pytest.raises(InvalidArgument):
-        await issued(node, name=data.pop("common_name", "a.example.com"), **data)
+        await issued(node, **data)
 
 
 async def test_what_a_role_allows_by_a_pattern_stands_in_the_certificate() -> None:
@@ -134,7 +133,7 @@ async def test_a_request_is_signed_within_the_role_or_as_it_is() -> None:
     assert names(found) == ["a.example.com", "b.example.com"]
     with pytest.raises(InvalidArgument, match="subject alternate name"):
         await node.ask("update", "pki/sign/r", {"csr": request("a.example.com", "evil.org")})
-    with pytest.raises(InvalidArgument, match="ec keys only"):
+    with pytest.raises(InvalidArgument, match="requires keys of type ec"):
         await node.ask("update", "pki/sign/r", {"csr": request("a.example.com", kind="rsa", bits=2048)})
     found = parsed(await node.ask("update", "pki/sign-verbatim", {"csr": request("anything", "evil.org")}))
     assert (found.subject.rfc4514_string(), names(found)) == ("CN=anything", ["evil.org"])
@@ -163,7 +162,7 @@ async def test_an_authority_below_signs_with_its_chain_and_within_its_bounds() -
     leaf = await node.ask("update", "below/issue/r", {"common_name": "a.org", "ttl": "1h", "format": "pem_bundle"})
     assert leaf["certificate"].count("-----BEGIN") == 4  # the key, the certificate, and two above it
     assert leaf["ca_chain"] == [signed["certificate"], signed["issuing_ca"]]
-    with pytest.raises(InvalidArgument, match="longer than its issuer"):
+    with pytest.raises(InvalidArgument, match="beyond the expiration of the CA"):
         await node.ask("update", "below/issue/r", {"common_name": "a.org", "not_after": "2099-01-01T00:00:00Z"})
     await node.ask("update", f"below/issuer/{first}", {"leaf_not_after_behavior": "truncate"})
     cut = await node.ask("update", "below/issue/r", {"common_name": "a.org", "not_after": "2099-01-01T00:00:00Z"})

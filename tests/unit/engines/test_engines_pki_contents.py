@@ -113,7 +113,7 @@ async def test_sign_intermediate_can_enforce_the_not_after_behavior_and_add_key_
     node = await pki(ttl="30m")
     ca = await signed(node, "root/sign-intermediate", csr("CN=Sub"), key_usage="DigitalSignature")
     assert extension_of(ca, x509.KeyUsage).digital_signature
-    with pytest.raises(InvalidArgument, match="longer than its issuer"):
+    with pytest.raises(InvalidArgument, match="beyond the expiration of the CA"):
         await signed(node, "root/sign-intermediate", csr("CN=Sub"), enforce_leaf_not_after_behavior=True)
 
 
