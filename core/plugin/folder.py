@@ -114,7 +114,8 @@ class Folder(Generic[R]):
         """Return the record that the request depends on. Raises InvalidArgument, as Vault's clients expect."""
         record = await self.find(ctx, view)
         if record is None:
-            raise InvalidArgument(f"there is no such {self._one}: create it at {self.path}/<name>", field=self._capture)
+            noun = self._one.rpartition(" ")[2]  # Vault's clients match "unknown role" for static roles too
+            raise InvalidArgument(f"unknown {noun}: create it at {self.path}/<name>", field=self._capture)
         return record
 
     def _record_path(self, ctx: HandlerContext) -> str:

@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
@@ -59,7 +60,7 @@ from holdfast.engines.aws.static_creds import StaticRoles
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 TEMPLATE = (
-    '{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s" (unix_time) (random 20) | truncate 32 }}{{ else }}'
+    '{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s"  (unix_time) (random 20) | truncate 32 }}{{ else }}'
     '{{ printf "vault-%s-%s-%s" (printf "%s-%s" (.DisplayName) (.PolicyName) | truncate 42) (unix_time) (random 20)'
     " | truncate 64 }}{{ end }}"
 )
@@ -197,6 +198,7 @@ class AwsEngine:
             raise NotFound("the engine is not configured")
         data = {name: getattr(root, name) for name in _ROOT if name != "secret_key"}
         data["username_template"] = root.username_template or TEMPLATE
+        data |= {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, "role_arn": ""}
         return Response(data={key: list(value) if isinstance(value, tuple) else value for key, value in data.items()})
 
     async def write_root(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -66,7 +66,8 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         )
 
     def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:
-        return {"name": name, "username": record.username, "rotation_period": record.rotation_period}
+        no_assumed_role = dict.fromkeys(("assume_role_arn", "assume_role_session_name", "external_id"), "")
+        return {"name": name, "username": record.username, "rotation_period": record.rotation_period, **no_assumed_role}
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the role's current access key."""

@@ -20,8 +20,8 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgu
 DRIVERS: Mapping[str, tuple[str, str]] = {
     "postgresql-database-plugin": ("postgresql", "DRIVER"),
     "mysql-database-plugin": ("mysql", "DRIVER"),
-    "mysql-aurora-database-plugin": ("mysql", "DRIVER"),
-    "mysql-rds-database-plugin": ("mysql", "DRIVER"),
+    "mysql-aurora-database-plugin": ("mysql", "LEGACY_DRIVER"),
+    "mysql-rds-database-plugin": ("mysql", "LEGACY_DRIVER"),
     "mysql-legacy-database-plugin": ("mysql", "LEGACY_DRIVER"),
 }
 """The module and the name of the driver for each `plugin_name`. Modules are imported on first use, because their client
@@ -141,4 +141,6 @@ def is_allowed(config: Config, role: str) -> bool:
 def check_allowed(config: Config, role: str) -> None:
     """Raise FailedPrecondition if the role is not in the connection's `allowed_roles`."""
     if not is_allowed(config, role):
-        raise FailedPrecondition("the connection does not allow this role: see allowed_roles in config/<name>")
+        raise FailedPrecondition(
+            "not an allowed role: the connection does not allow this role; see allowed_roles in config/<name>"
+        )

@@ -32,8 +32,10 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
 from holdfast.engines.database.diagnostics import diagnose_mount
@@ -171,6 +173,7 @@ class _Connections(Folder[Config]):
             "root_credentials_rotate_statements": list(record.root_rotation_statements),
             "password_policy": record.password_policy,
             "skip_static_role_import_rotation": record.skip_static_role_import_rotation,
+            **NO_SCHEDULED_ROTATION,
         }
 
 
@@ -187,6 +190,7 @@ class DatabaseEngine:
         "config",
         "config/{name}",
         "creds/{name}",
+        "reload/{plugin}",
         "reset/{name}",
         "roles",
         "roles/{name}",
@@ -219,6 +223,12 @@ class DatabaseEngine:
                 {Operation.UPDATE: OperationSpec(self.reset, "Reconnect to the database.")},
                 "Resets and verifies a connection.",
                 captures=_CONNECTIONS.captures,
+            ),
+            PathSpec(
+                "reload/{plugin}",
+                {Operation.UPDATE: OperationSpec(self.reload, "Reconnect to each database that uses the plugin.")},
+                "Resets and verifies all connections of a database plugin.",
+                captures={"plugin": "The plugin_name of the connections, such as postgresql-database-plugin."},
             ),
             PathSpec(
                 "rotate-root/{name}",
@@ -293,6 +303,21 @@ class DatabaseEngine:
         reset.
         """
         return Response(act=Act(do=self._tried(await connection(view, ctx.fields["name"]))))
+
+    async def reload(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Reset each connection of a plugin, and return the connections' names."""
+        configs = {}
+        async for name in paced(await all_names(view, CONFIG)):
+            config = await find(view, CONFIG, name, Config)
+            if config is not None and config.plugin_name == ctx.fields["plugin"]:
+                configs[name] = config
+
+        async def verify(context: ActContext) -> None:
+            for config in configs.values():
+                if config.verify_connection:
+                    await self._connections.run(config, (), context.until)
+
+        return Response(data={"connections": sorted(configs), "count": len(configs)}, act=Act(do=verify))
 
     def _tried(self, config: Config) -> Any:
         async def do(context: ActContext) -> None:

@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import LeaseContext
@@ -178,6 +179,8 @@ class GcpEngine:
                 "max_ttl": config.max_ttl,
                 "service_account_email": config.credentials.client_email,
                 "endpoint": config.endpoint,
+                **NO_SCHEDULED_ROTATION,
+                **NO_WORKLOAD_IDENTITY,
             }
         )
 

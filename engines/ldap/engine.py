@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import trust_of
@@ -191,7 +192,8 @@ class LdapEngine:
         if config is None:
             raise NotFound("the engine is not configured")
         data = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name) and name != "client_tls_key"}
-        return Response(data={**data, "userattr": config.attribute})
+        data.setdefault("insecure_tls", False)
+        return Response(data={**data, "userattr": config.attribute, **NO_SCHEDULED_ROTATION})
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the configuration. Changing `url` or `binddn` requires `bindpass`, so that the stored

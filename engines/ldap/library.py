@@ -199,7 +199,7 @@ class Libraries(Folder[Library]):
             if await find(view, path, CheckOut) is None:
                 break
         else:
-            raise InvalidArgument("no account is available: retry after one is checked in")
+            raise InvalidArgument("No service accounts available for check-out: retry after an account is checked in")
         checkout = CheckOut(
             id=ctx.random_bytes(12).hex(),
             library=ctx.fields["name"],

@@ -127,7 +127,7 @@ class TotpEngine:
             return Response(data={"valid": False})
         used = await _load_used_periods(ctx, view)
         if period in used:
-            raise FailedPrecondition("this code was already used: wait for the next one")
+            raise FailedPrecondition("code already used; wait until the next time period")
         recent = [used_period for used_period in used if used_period >= key.period_at(ctx.now) - key.skew]
         view.put(f"used/{ctx.fields['name']}", msgspec.msgpack.encode([*recent, period]))
         return Response(data={"valid": True})

@@ -223,9 +223,10 @@ async def test_the_url_accepts_vaults_options_and_sets_session_variables(server:
         await configure(rig, connection_url=f"{server.url}?ssl_mode=VERIFY_CA")
 
 
-async def test_the_legacy_plugin_generates_names_of_16_characters(server: MysqlServer) -> None:
+@pytest.mark.parametrize("variant", ["legacy", "rds", "aurora"])
+async def test_the_plugin_variants_generate_names_of_16_characters(server: MysqlServer, variant: str) -> None:
     rig = await started(server)
-    await configure(rig, plugin_name="mysql-legacy-database-plugin")
+    await configure(rig, plugin_name=f"mysql-{variant}-database-plugin")
     assert len((await issue(rig))[1]["user"]) == 16
 
 

@@ -125,7 +125,7 @@ async def test_an_account_is_lent_to_one_at_a_time(directory: Slapd) -> None:
     await rig.ask("update", "ldap/library/team", {"service_account_names": "bob", "ttl": "1h", "max_ttl": "2h"})
     mine = await rig.whole("update", "ldap/library/team/check-out")
     assert logs_in(directory, dn, mine.data["password"])
-    with pytest.raises(InvalidArgument, match="no account is available"):
+    with pytest.raises(InvalidArgument, match="No service accounts available"):
         await rig.ask("update", "ldap/library/team/check-out")
     await rig.ask("update", "sys/policies/acl/all", {"policy": 'path "ldap/*" { capabilities = ["update"] }'})
     other = await rig.whole("update", "auth/token/create", {"policies": ["all"]})

@@ -67,6 +67,7 @@ DATABASE = Conformance(
         Sample("read", "config/db", answers={"allowed_roles": ["read*", "app"], "verify_connection": False}),
         Sample("list", "config", answers={"keys": ["db"]}),
         Sample("update", "reset/db"),
+        Sample("update", "reload/fake-database-plugin", answers={"connections": ["db"], "count": 1}),
         Sample("update", "reset/none", refused=InvalidArgument),
         Sample("read", "roles/reader", refused=NotFound),
         Sample("list", "roles", refused=NotFound),
