@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
 from holdfast.core.mounts.vault_parameters import Rejected, classify
-from holdfast.core.plugin.fields import Boolean, Duration, Field, Object, repeats_path
+from holdfast.core.plugin.fields import Field, Object, repeats_path
 from holdfast.core.plugin.helpers.batches import ITEMS_MAX, Batch
 from holdfast.proto.errors import InvalidArgument
 
@@ -46,8 +46,6 @@ def declared_only(
             elif not repeats_path(path, value):
                 ignored.append(within + name)
             continue
-        if value == "" and isinstance(field, Boolean | Duration) and field.default in (False, 0):
-            continue  # Vault reads "" as false or 0, and hvac sends it for parameters that the caller left unset
         if isinstance(field, Object) and field.members is not None and isinstance(value, dict):
             value, nested = declared_only(value, field.members, endpoint, path=path, within=f"{within}{name}.")
             ignored += nested

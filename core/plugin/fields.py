@@ -1,8 +1,9 @@
 """Parameter declarations, which drive parsing, validation, help and OpenAPI.
 
-A `Field` converts a request value for the handler as leniently as Vault does, because the CLI sends numbers, booleans
-and lists as strings. null is the same as an omitted parameter, which gets the field's `default`. Every error is an
-InvalidArgument that names the declared parameter and never includes the value.
+A `Field` converts a request value for the handler as leniently as Vault does: the CLI sends everything as a string,
+hvac and Kubernetes operators send "" for unset values, and HCL encodes a map as a list of maps. null is the same as an
+omitted parameter, which gets the field's `default`. Every error is an InvalidArgument that names the declared parameter
+and never includes the value.
 """
 
 from __future__ import annotations
@@ -25,6 +26,22 @@ DURATION_S_MAX = 100 * 366 * 86_400
 """The maximum duration in seconds: about a century."""
 
 _DECIMAL = re.compile(r"[0-9]{1,19}", re.ASCII)
+_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False, "": False}
+
+
+def coerce_text(value: Any) -> Any:
+    """Convert an integer or a boolean to a string, as Vault does. Return any other value unchanged.
+
+    A fraction is not converted, because parsing has lost its spelling: 1.10 would become "1.1".
+    """
+    return str(int(value)) if isinstance(value, int) else value
+
+
+def coerce_map(value: Any) -> Any:
+    """Merge a list of maps into one map, as Vault does. Return any other value unchanged."""
+    if isinstance(value, list) and all(isinstance(item, dict) for item in value):
+        return {key: member for item in value for key, member in item.items()}
+    return value
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +77,7 @@ class Field(ABC):
 
 @dataclass(frozen=True, kw_only=True)
 class Text(Field):
-    """A string; "" if omitted.
+    """A string, or an integer or boolean that is converted to one; "" if omitted.
 
     bytes_max: the maximum length in UTF-8 bytes.
     choices: the allowed values besides "", if restricted.
@@ -77,7 +94,9 @@ class Text(Field):
 
     def read(self, value: Any, name: str) -> Any:
         if not isinstance(value, str):
-            raise InvalidArgument(f"{name} must be a string", field=name)
+            value = coerce_text(value)
+            if not isinstance(value, str):
+                raise InvalidArgument(f"{name} must be a string", field=name)
         if len(value) * 4 > self.bytes_max and len(value.encode(errors="surrogatepass")) > self.bytes_max:
             raise InvalidArgument(f"{name} is over {self.bytes_max} bytes long", field=name)
         if self.choices and value not in self.choices and value:
@@ -97,13 +116,15 @@ class Text(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Integer(Field):
-    """An integer, or a decimal string; None if omitted."""
+    """An integer, or a decimal string; None if omitted. "" is 0, or the default if 0 is out of range."""
 
     minimum: int = 0
     maximum: int = INTEGER_MAX
     kind: ClassVar[str] = "integer"
 
     def read(self, value: Any, name: str) -> Any:
+        if value == "":
+            return 0 if self.minimum <= 0 else self.default
         return _integer(value, name, self.minimum, self.maximum)
 
     def schema(self) -> dict[str, Any]:
@@ -113,15 +134,15 @@ class Integer(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Boolean(Field):
-    """A boolean, or the string "true" or "false"; None if omitted."""
+    """A boolean, also written as "true", "t" or 1 and as "false", "f", 0 or ""; None if omitted."""
 
     kind: ClassVar[str] = "boolean"
 
     def read(self, value: Any, name: str) -> Any:
         if isinstance(value, bool):
             return value
-        if isinstance(value, str) and value.lower() in ("true", "false"):
-            return value.lower() == "true"
+        if isinstance(text := coerce_text(value), str) and text.lower() in _BOOLEANS:
+            return _BOOLEANS[text.lower()]
         raise InvalidArgument(f"{name} must be true or false", field=name)
 
     def schema(self) -> dict[str, Any]:
@@ -130,7 +151,7 @@ class Boolean(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Duration(Field):
-    """A number of seconds, or a Go duration such as "3h25m19s" (also "30d"); None if omitted.
+    """A number of seconds, or a Go duration such as "3h25m19s" (also "30d"); None if omitted. "" is 0.
 
     maximum: in seconds. exact: keep fractions of a second instead of truncating them.
     """
@@ -142,7 +163,9 @@ class Duration(Field):
     def read(self, value: Any, name: str) -> Any:
         """Return seconds: an int, or a float if `exact` is set."""
         seconds: int | float
-        if isinstance(value, str) and (given := parse_seconds(value, bare=False)) is not None:
+        if value == "":
+            seconds = 0
+        elif isinstance(value, str) and (given := parse_seconds(value, bare=False)) is not None:
             seconds = float(given) if self.exact else int(given)
         elif (isinstance(value, int) and not isinstance(value, bool)) or (
             isinstance(value, str) and _DECIMAL.fullmatch(value)
@@ -172,8 +195,13 @@ class Texts(Field):
     kind: ClassVar[str] = "list of strings"
 
     def read(self, value: Any, name: str) -> Any:
-        items = [item.strip() for item in value.split(",", self.count_max)] if isinstance(value, str) else value
-        if not isinstance(items, list | tuple) or not all(isinstance(item, str) for item in items):
+        if isinstance(value, str):
+            items = [item.strip() for item in value.split(",", self.count_max)]
+        elif isinstance(value, list | tuple):
+            items = ["" if item is None else coerce_text(item) for item in value[: self.count_max + 1]]
+        else:
+            items = [] if value == {} else [coerce_text(value)]
+        if not all(isinstance(item, str) for item in items):
             raise InvalidArgument(f"{name} must be a list of strings", field=name)
         if len(items) > self.count_max:
             raise InvalidArgument(f"{name} has over {self.count_max} strings", field=name)
@@ -214,7 +242,7 @@ class Integers(Field):
 
 @dataclass(frozen=True, kw_only=True)
 class Object(Field):
-    """A JSON object, parsed to a dict; None if omitted.
+    """A JSON object, or a list of objects that are merged, parsed to a dict; None if omitted.
 
     members: the allowed fields, parsed like request parameters; None for any.
     values: the type of every value; None for any.
@@ -229,6 +257,7 @@ class Object(Field):
     kind: ClassVar[str] = "object"
 
     def read(self, value: Any, name: str) -> Any:
+        value = coerce_map(value)
         if not isinstance(value, dict):
             raise InvalidArgument(f"{name} must be a JSON object", field=name)
         if self.members is not None:
@@ -333,7 +362,7 @@ def parse(
             parsed[name] = spec.default
             continue
         value = spec.read(value, f"{within}.{name}" if within else name)
-        if spec.required and value in ("", b"", (), {}):
+        if spec.required and (value in ("", b"", (), {}) or data[name] == ""):
             raise missing(spec, name, within)
         parsed[name] = value
     return parsed

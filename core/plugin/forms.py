@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 from holdfast.common import json_codec
 from holdfast.core.plugin import Field, Object, Text, Texts
-from holdfast.core.plugin.fields import schema_of
+from holdfast.core.plugin.fields import coerce_map, coerce_text, schema_of
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
@@ -154,7 +154,8 @@ def _parse_mapping(value: Any) -> dict[str, Any] | None:
         value = [value] if value else []
     if isinstance(value, list | tuple) and all(isinstance(item, str) and "=" in item for item in value):
         return dict(item.split("=", 1) for item in value)
-    return dict(value) if isinstance(value, dict) else None
+    value = coerce_map(value)
+    return {key: coerce_text(item) for key, item in value.items()} if isinstance(value, dict) else None
 
 
 def _size(text: str) -> int:

@@ -176,7 +176,7 @@ def malformed(field: Field) -> Iterator[Any]:
     if "string" not in types:
         yield f"{SECRET}\ufffe"
     if "array" in types:
-        if schema.get("items", {}).get("additionalProperties") is not True:
+        if "object" not in types and schema.get("items", {}).get("additionalProperties") is not True:
             yield [{NAME: SECRET}]
         yield [[SECRET]]
     if types == {"integer"}:
@@ -185,7 +185,7 @@ def malformed(field: Field) -> Iterator[Any]:
         yield 1.5
         yield f"{10**4000}{SECRET}"
     if "boolean" not in types:
-        yield True
+        yield 1.5 if "string" in types else True  # a boolean is converted to a string
     if isinstance(field, Text):
         yield SECRET + "x" * field.bytes_max
     if isinstance(field, Object) and field.members is not None:

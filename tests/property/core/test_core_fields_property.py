@@ -118,3 +118,28 @@ def test_the_schema_shows_what_is_required_secret_deprecated_and_the_default() -
         "additionalProperties": False,
         "required": ["password"],
     }
+
+
+@pytest.mark.parametrize(
+    ("form", "sent", "expected"),
+    [
+        *((Boolean("A flag."), sent, True) for sent in ("1", "t", "TRUE", 1)),
+        *((Boolean("A flag.", default=True), sent, False) for sent in ("", "0", "F", 0)),
+        (Duration("A TTL.", default=60), "", 0),
+        (Integer("A count.", default=3), "", 0),
+        (Integer("A port.", minimum=1, default=22), "", 22),
+        (Text("A name."), 20, "20"),
+        (Texts("Names."), [7, None, "a"], ("7", "a")),
+        (Texts("Names."), 7, ("7",)),
+        (Object("Options.", values=Text("A value.")), [{"a": 1}, {"b": ""}], {"a": "1", "b": ""}),
+        (Object("Options."), [], {}),
+    ],
+)
+def test_values_are_converted_as_in_vault(form: Field, sent: Any, expected: Any) -> None:
+    assert parse({"member": sent}, {"member": form}) == {"member": expected}
+
+
+@pytest.mark.parametrize("form", [Integer, Duration, Boolean])
+def test_an_empty_string_does_not_satisfy_a_required_parameter(form: type[Field]) -> None:
+    with pytest.raises(InvalidArgument, match="member is missing"):
+        parse({"member": ""}, {"member": form("The thing.", required=True)})

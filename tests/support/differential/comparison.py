@@ -11,7 +11,9 @@ from typing import Any, NamedTuple
 EMPTY_FOR_NULL = "empty for null"
 """The pseudo-field of every difference in which Vault has null and Holdfast has an empty list or object."""
 
-_UNCOMPARED = ("request_id", "warnings")
+OTHER_ERROR_FOR_500 = "error status for 500"
+"""The pseudo-field of every difference in which Vault fails with status 500 and Holdfast with another error status."""
+
 _TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
 _UNIX_TIME_MIN = 1_700_000_000
 _COUNTDOWN = re.compile(r"(.+\.)?(ttl|lease_duration|expires_in)")
@@ -35,23 +37,32 @@ class Difference:
 def compare_responses(holdfast: Response, vault: Response, control: Response, phrase: str = "") -> list[Difference]:
     """Return the differences. Of an error response, only the status and the given phrase are compared."""
     if holdfast.status != vault.status:
+        is_error = holdfast.status >= 400 and holdfast.status != 405 and "unsupported path" not in message_of(holdfast)
         return [
             Difference(
-                "status", f"Vault {vault.status} {vault.body!s:.200}; Holdfast {holdfast.status} {holdfast.body!s:.300}"
+                OTHER_ERROR_FOR_500 if vault.status == 500 and is_error else "status",
+                f"Vault {vault.status} {vault.body!s:.200}; Holdfast {holdfast.status} {holdfast.body!s:.300}",
             )
         ]
     if vault.status >= 400 and (not isinstance(vault.body, dict) or "errors" in vault.body):
-        return [] if phrase in str(holdfast.body) else [Difference("error", f"{holdfast.body} lacks {phrase!r}")]
-    return list(dict.fromkeys(_compare(*(_comparable(response.body) for response in (holdfast, vault, control)), "")))
+        return [] if phrase in message_of(holdfast) else [Difference("error", f"{holdfast.body} lacks {phrase!r}")]
+    return list(dict.fromkeys(_compare(holdfast.body, _comparable(vault.body), control.body, "")))
+
+
+def message_of(response: Response) -> str:
+    """Return the errors and warnings of a response as one text."""
+    body = response.body
+    if not isinstance(body, dict):
+        return str(body)
+    return "\n".join([*(body.get("errors") or ()), *(body.get("warnings") or ())])
 
 
 def _comparable(body: Any) -> Any:
-    """Drop the request ID, the warnings, and the copy of `data` that sys/ responses have at the top level."""
+    """Drop Vault's request ID, warnings and empty mount type, and the top-level copy of `data` in sys/ responses."""
     if not isinstance(body, dict) or "request_id" not in body:
         return body
     envelope = "lease_id", "renewable", "lease_duration", "data", "wrap_info", "auth"
-    copied = (body.get("data") or {}).keys() - envelope
-    return {key: value for key, value in body.items() if key not in _UNCOMPARED and key not in copied}
+    return {key: value for key, value in body.items() if key in envelope or (key == "mount_type" and value)}
 
 
 def _compare(ours: Any, theirs: Any, control: Any, field: str) -> Iterator[Difference]:

@@ -7,7 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import requests
-from support.differential.comparison import Difference, Response, compare_responses
+from support.differential.comparison import Difference, Response, compare_responses, message_of
+from support.running import eventually
 
 _PLACEHOLDER = re.compile(r"<value (\d+)>")
 
@@ -94,7 +95,7 @@ class Session:
             for index, server in enumerate(self.servers)
         ]
         name, vault = f"{method} {_PLACEHOLDER.sub('ID', path)}", responses[1]
-        if (vault.status >= 400) != (error is not None) or (error or "") not in str(vault.body):
+        if (vault.status >= 400) != (error is not None) or (error or "") not in message_of(vault):
             self.mistakes.append(f"{name}: the case does not expect Vault's response: {vault!s:.400}")
         self.observed += [(name, difference) for difference in compare_responses(*responses, phrase=error or "")]
         return Result(self, responses)
@@ -129,6 +130,11 @@ class Session:
         self.list(folder)
         self.delete(path)
         self.get(path, error="")
+
+    def wait_for(self, path: str) -> None:
+        """Wait until every server can read a path. Nothing is compared."""
+        for server in self.servers:
+            eventually(lambda server=server: server.send("GET", path).status == 200, f"{path} is readable")
 
     def _resolve(self, value: Any, server: int) -> Any:
         if isinstance(value, str):

@@ -252,7 +252,7 @@ async def test_a_secret_id_stays_within_what_its_role_allows() -> None:
         ({"cidr_list": "::/0"}, "cidr_list"),
         ({"token_bound_cidrs": "0.0.0.0/0"}, "token_bound_cidrs"),
         ({"metadata": "["}, "metadata"),
-        ({"metadata": {"a": 1}}, "metadata"),
+        ({"metadata": {"a": [1]}}, "metadata"),
     ):
         with pytest.raises(InvalidArgument) as refusal:
             await secret_id(node, data)

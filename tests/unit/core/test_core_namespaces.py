@@ -236,9 +236,9 @@ async def test_namespaces_are_listed_read_and_annotated() -> None:
         (".dot", {}, InvalidArgument),
         ("n" * 65, {}, InvalidArgument),
         ("ü", {}, InvalidArgument),
-        ("x", {"custom_metadata": {"a": 1}}, InvalidArgument),
+        ("x", {"custom_metadata": {"a": [1]}}, InvalidArgument),
         ("x", {"custom_metadata": {"a": "b" * 2048}}, InvalidArgument),
-        ("x", {"custom_metadata": []}, InvalidArgument),
+        ("x", {"custom_metadata": 7}, InvalidArgument),
         ("x", {"other": 1}, InvalidArgument),
     ],
 )

@@ -396,13 +396,13 @@ async def test_what_ended_is_swept_up_and_what_lives_stays(node: CoreNode) -> No
     ("data", "field"),
     [
         ({"ttl": "soon"}, "ttl"),
-        ({"meta": {"a": 1}}, "meta"),
+        ({"meta": {"a": [1]}}, "meta"),
         ({"meta": {str(n): "" for n in range(65)}}, "meta"),
         ({"type": "periodic"}, "type"),
         ({"type": "batch"}, "policies"),
         ({"num_uses": -1}, "num_uses"),
         ({"renewable": "perhaps"}, "renewable"),
-        ({"policies": [1]}, "policies"),
+        ({"policies": [["a"]]}, "policies"),
         ({"unknown": 1}, "data"),
     ],
 )

@@ -294,11 +294,11 @@ async def test_a_metadata_write_without_settings_makes_nothing() -> None:
     ("member", "value"),
     [
         ("max_versions", -1), ("max_versions", MAX_VERSIONS_LIMIT + 1), ("max_versions", True), ("max_versions", "x"),
-        ("cas_required", 1), ("cas_required", "yes"), ("delete_version_after", "-1s"), ("delete_version_after", "soon"),
+        ("cas_required", 2), ("cas_required", "yes"), ("delete_version_after", "-1s"), ("delete_version_after", "soon"),
         ("delete_version_after", "99999999h"), ("delete_version_after", True), ("delete_version_after", 1.5),
         ("custom_metadata", {f"k{n}": "v" for n in range(65)}), ("custom_metadata", {"": "v"}),
         ("custom_metadata", {"k": ""}), ("custom_metadata", {"k" * 129: "v"}), ("custom_metadata", {"k": "v" * 513}),
-        ("custom_metadata", {"k": 1}), ("custom_metadata", {"k": "a\nb"}), ("custom_metadata", ["k"]),
+        ("custom_metadata", {"k": []}), ("custom_metadata", {"k": "a\nb"}), ("custom_metadata", ["k"]),
     ],
 )  # fmt: skip
 async def test_settings_out_of_limits_are_refused_with_the_field_named(member: str, value: Any) -> None:
@@ -369,7 +369,7 @@ async def test_subkeys_show_the_structure_without_values() -> None:
         ("read", "secret/data/x", {"version": -1}, "version"),
         ("read", "secret/subkeys/x", {"depth": -1}, "depth"),
         ("patch", "secret/data/x", {}, "data"),
-        ("list", "secret/metadata", {"after": 1}, "after"),
+        ("list", "secret/metadata", {"after": []}, "after"),
     ],
 )
 async def test_malformed_requests_are_refused_with_the_field_named(
