@@ -7,7 +7,9 @@ exit when the process that started them does, even if it is killed (see `parent_
 from __future__ import annotations
 
 import contextlib
+import http.client
 import json
+import os
 import shutil
 import signal
 import socket
@@ -28,6 +30,11 @@ MANIFEST = "cluster.json"
 
 READY_S = 30.0
 """How long a new cluster may take to elect a leader and to replicate its keys, in seconds."""
+
+WORKERS_VARIABLE = "HOLDFAST_LOCAL_WORKERS"
+"""The environment variable that gives every node of a new local cluster this many worker processes."""
+
+WORKERS_READY_S = 120.0
 
 T = TypeVar("T")
 
@@ -129,7 +136,7 @@ class LocalCluster:
             {"node_id": n.node_id, "cluster_address": n.cluster_address, "api_address": n.api_address}
             for n in self.nodes
         ]
-        config = {
+        config: dict[str, Any] = {
             "node_id": node.node_id,
             "cluster_name": "local",
             "data_dir": str(node.data_dir.resolve()),
@@ -143,6 +150,8 @@ class LocalCluster:
             "metrics": {"bind": node.metrics_address},
             "log": {"level": "info", "format": "json"},
         }
+        if workers := int(os.environ.get(WORKERS_VARIABLE) or 0):
+            config["workers"] = workers
         node.config_file.write_text(yaml.safe_dump(config, sort_keys=False))
 
     def start(self) -> None:
@@ -220,6 +229,20 @@ class LocalCluster:
             time.sleep(0.05)
         logs = "\n".join(f"{node.node_id}:\n{node.log_tail(5)}" for node in self.nodes)
         raise LocalClusterError(f"no unsealed leader after {timeout_s:.0f} s; the nodes' last log lines:\n{logs}")
+
+    def wait_for_workers(self) -> None:
+        """Wait until all configured workers of every running node serve clients. The nodes must be unsealed."""
+        deadline, context = time.monotonic() + WORKERS_READY_S, client_context(cafile=self.ca_file)
+        for node in self.nodes:
+            workers = yaml.safe_load(node.config_file.read_text()).get("workers", 0)
+            while workers and node.running:
+                with contextlib.closing(http.client.HTTPSConnection(node.metrics_address, context=context)) as scrape:
+                    scrape.request("GET", "/metrics")
+                    if f"\nholdfast_workers {workers}.0\n".encode() in scrape.getresponse().read():
+                        break
+                if time.monotonic() > deadline:
+                    raise LocalClusterError(f"the workers of {node.node_id} did not start:\n{node.log_tail()}")
+                time.sleep(0.1)
 
     def leader(self) -> LocalNode | None:
         """Return the node that reports being the leader, or None."""

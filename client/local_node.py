@@ -144,6 +144,17 @@ class LocalNode:
         return self.process.pid if self.process is not None and self.running else None
 
     @property
+    def worker_pids(self) -> list[int]:
+        """The process IDs of the node's workers, including any that are still starting. Linux only."""
+        pids = []
+        with contextlib.suppress(OSError):  # the node is not running
+            for child in Path(f"/proc/{self.pid}/task/{self.pid}/children").read_text().split():
+                with contextlib.suppress(OSError):  # the child has exited
+                    if b"\0holdfast.server.workers\0" in Path(f"/proc/{child}/cmdline").read_bytes():
+                        pids.append(int(child))
+        return pids
+
+    @property
     def data_dir(self) -> Path:
         """The node's data directory."""
         return self.directory / "data"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, Literal, NamedTuple, TypedDict
 
 import msgspec
 
@@ -245,6 +245,9 @@ class ProxySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     no_proxy: tuple[str, ...] = ()
 
 
+WORKERS_MAX = 64
+
+
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The contents of node.yaml. After `load`, paths are absolute and `advertise` is set."""
 
@@ -258,6 +261,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     raft: RaftSettings = RaftSettings()
     memory_lock: Literal["auto", "on", "off"] = "auto"  # see server/memory.py
     cache_size: str | int = "128MiB"  # the memory budget of the request caches; see storage/cache.py
+    workers: Annotated[int, msgspec.Meta(ge=0, le=WORKERS_MAX)] = 0  # see server/workers/DESIGN.md
     disk_reserve: str | int = "auto"  # a size, or auto; see server/disk.py
     snapshots: SnapshotSettings | None = None
     log: LogConfig = LogConfig()
@@ -365,6 +369,21 @@ def cache_bytes(config: NodeConfig) -> int:
     if budget_bytes < CACHE_BYTES_MIN:
         raise ValueError("must be at least 8MiB")
     return budget_bytes
+
+
+class CoreSettings(TypedDict, total=False):
+    """The arguments of `Core` that come from node.yaml."""
+
+    longest_ttl_s: int
+    default_ttl_s: int
+    cache_bytes: int
+
+
+def core_settings(config: NodeConfig) -> CoreSettings:
+    """Return the settings of the request path, which the main process and the workers must share."""
+    return CoreSettings(
+        longest_ttl_s=longest_ttl_s(config), default_ttl_s=default_ttl_s(config), cache_bytes=cache_bytes(config)
+    )
 
 
 def disk_reserve_bytes(config: NodeConfig) -> int | None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from collections.abc import Hashable
 from pathlib import Path
 from typing import Any, get_args
@@ -261,6 +262,8 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         cache_bytes(config)
     except ValueError as error:
         problems.append(("cache_size", str(error)))
+    if config.workers and sys.platform != "linux":
+        problems.append(("workers", "worker processes require Linux"))
     try:
         disk_reserve_bytes(config)
     except ValueError as error:

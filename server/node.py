@@ -62,22 +62,20 @@ from holdfast.gateways.grpc.replica_service import ReplicaService
 from holdfast.gateways.grpc.seal_provider_service import SealProviderService
 from holdfast.gateways.grpc.snapshot_service import SnapshotService
 from holdfast.gateways.grpc.sys_service import SysService
-from holdfast.gateways.listener import Gateways, Listener
+from holdfast.gateways.listener import Gateways
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import identity, plugins
 from holdfast.server.audit import Auditing
 from holdfast.server.certificate_reload import Certificates
+from holdfast.server.client_ports import ClientPorts
 from holdfast.server.client_trust import ClientTrust
 from holdfast.server.config import (
     ConfigError,
     NodeConfig,
     TlsFiles,
-    binds,
-    cache_bytes,
-    default_ttl_s,
+    core_settings,
     disk_reserve_bytes,
-    longest_ttl_s,
     parse_address,
     raft_timing,
 )
@@ -108,7 +106,10 @@ from holdfast.server.telemetry.loop_lag import LoopLagMonitor
 from holdfast.server.telemetry.metrics import Metrics, NodeState
 from holdfast.server.upkeep import Upkeep
 from holdfast.server.version_history import VersionHistory
+from holdfast.server.workers.service import NodeParts
+from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Record
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.rocksdb_home import RocksHome
 from holdfast.storage.transaction import Transaction
@@ -171,7 +172,9 @@ class Node:
         """Create the metrics, load the certificates and set up the peer network."""
         config, runtime = self._config, self._runtime
         self._metrics = Metrics(version=holdfast.__version__)
-        self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime)
+        self._workers = Supervisor(config, runtime)
+        self._metrics.add_workers(self._workers.collect_metrics, self._workers.metrics.merge)
+        self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime, usage=self._workers.usage)
         self._certificates = Certificates(config, runtime=runtime)
         self._metrics.add_collector(self._certificates)
         self._network = PeerNetwork(
@@ -204,7 +207,7 @@ class Node:
             limits=config.raft.limits,
             timing=raft_timing(config),
         )
-        proposing = InstrumentedConsensus(self._raft, self._metrics, runtime)
+        self._proposing = proposing = InstrumentedConsensus(self._raft, self._metrics, runtime)
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
         self._replication = NodeReplication(
@@ -327,6 +330,7 @@ class Node:
     def _serve_requests(self) -> None:
         """Create the request pipeline and the watches."""
         config, runtime = self._config, self._runtime
+        self._rate_limiter = rate_limiter(self._metrics, runtime)
         self._core = Core(
             node_id=config.node_id,
             consensus=self._consensus,
@@ -342,15 +346,13 @@ class Node:
                 *self._operator_mounts(),
             ],
             runtime=runtime,
-            rate_limiter=rate_limiter(self._metrics, runtime),
+            rate_limiter=self._rate_limiter,
             lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
             check_disk_space=self._disk.check,
             check_side_effects=self._replication.fence.check_side_effects,
             waited_s=self._suspension.waited_s,
-            longest_ttl_s=longest_ttl_s(config),
-            default_ttl_s=default_ttl_s(config),
-            cache_bytes=cache_bytes(config),
             network=network_guard(self._metrics, self._auditing.event, runtime),
+            **core_settings(config),
         )
         self._watches = Watches(
             self._consensus,
@@ -361,7 +363,7 @@ class Node:
             runtime=runtime,
         )
         self._replication.govern(self._core, self._watches)
-        self._handle = self._core.handle
+        self._handle = self._workers.with_seal_wait(self._core.handle)
         self._loop_lag = LoopLagMonitor(
             on_lag=self._metrics.loop_lag,
             on_stall=self._metrics.loop_stalled,
@@ -414,9 +416,7 @@ class Node:
             *RaftPaths(consensus, self._raft, admitted=self._joining.admitted, runtime=runtime).mounts(),
             *LeadershipPaths(consensus, folder=Path(self._config.data_dir), runtime=runtime).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
-            *ObservingPaths(
-                self._config, self._metrics, runtime, lambda: self._interceptor.calls_in_progress()
-            ).mounts(),
+            *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *self._replication.mounts(self._seal, self._auditing.event),
@@ -514,21 +514,15 @@ class Node:
             aws=AwsGateway(self._interceptor, self._handle, self._core.signer, self._config.aws, now=self._runtime.now),
         )
         app = self._shed_load(gateways)
-        files = {"cert_file": Path(self._config.api.tls.cert_file), "key_file": Path(self._config.api.tls.key_file)}
-        self._listeners = {
-            field: Listener(app, address=parse_address(bind), **files)
-            for field, bind in binds(self._config).items()
-            if field.startswith("api.")
-        }
-        for listener in self._listeners.values():
-            self._certificates.on_reload(listener.reload_certificate)
-        asks = self._listeners.get("api.certificate_bind", self._listeners["api.bind"])
+        self._ports = ClientPorts(self._config, app)
+        self._certificates.on_reload(self._ports.reload_certificates)
+        self._attach_workers(app)
         self._client_trust = ClientTrust(
             self._consensus,
             barrier=self._barrier,
             methods=plugins.served(self._plugins, "auth"),
-            trust=asks.trust,
-            takes=asks.takes,
+            trust=self._trust_clients,
+            takes=self._ports.takes,
             clock=self._runtime.monotonic,
         )
         self._raft.on_replaced(lambda _: self._client_trust.replaced())
@@ -552,6 +546,32 @@ class Node:
 
         if self._metrics_server is not None:
             self._certificates.on_reload(self._metrics_server.reload_certificate)
+
+    def _attach_workers(self, app: App) -> None:
+        """Give the worker processes access to this process."""
+        parts = NodeParts(
+            core=self._core,
+            handle=self._handle_forwarded,
+            consensus=self._consensus,
+            read=self._read_record,
+            barrier=self._barrier,
+            rate_limiter=self._rate_limiter,
+            audit=self._auditing.devices,
+        )
+        self._workers.attach(parts, app=app, ports=self._ports, leader_address=self._remote_leader_address)
+        self._certificates.on_reload(self._workers.reload_certificates)
+
+    def _read_record(self, key: bytes) -> Record | None:
+        if (check_read := self._proposing.check_read) is not None:
+            check_read(key)
+        return self._raft.state.get(key)
+
+    async def _trust_clients(self, authorities: Sequence[str]) -> None:
+        await self._ports.trust(authorities)
+        self._workers.trust(authorities)
+
+    async def _describe_calls(self) -> list[tuple[str, str, str, float]]:
+        return [*self._interceptor.describe_calls(), *await self._workers.calls_in_progress()]
 
     def _shed_load(self, gateways: App) -> App:
         inspector, clock = self._core.inspector, self._runtime.monotonic
@@ -600,8 +620,8 @@ class Node:
         if prepare is not None:
             await prepare(self._handle)
         await self._grpc_health.start()
-        for field, listener in self._listeners.items():
-            await _start_listener(field, listener.start)
+        await self._ports.start()
+        self._workers.start()
         if self._metrics_server is not None:
             await _start_listener("metrics.bind", self._metrics_server.start)
 
@@ -631,11 +651,9 @@ class Node:
         await self._close_to_clients(FATAL_DRAIN_TIMEOUT_S)
 
     async def _close_to_clients(self, drain_s: float) -> None:
-        for listener in self._listeners.values():
-            listener.close()
-        await self._interceptor.drain(drain_s)
-        for listener in self._listeners.values():
-            await listener.stop()
+        self._ports.close()
+        await asyncio.gather(self._interceptor.drain(drain_s), self._workers.stop(drain_s))
+        await self._ports.stop()
 
     async def _stop_parts(self) -> None:
         """Stop the components, upper layers first. Stopping a component that never started does nothing."""
@@ -678,6 +696,7 @@ class Node:
 
     def _seal_changed(self, status: SealStatus) -> None:
         if status.sealed:
+            self._workers.sealed(status.last_seal_reason)
             self._core.forget()
             self._upkeep.forget()
             self._watches.disturbed()
@@ -690,6 +709,7 @@ class Node:
             if self._hsm is not None:
                 self._hsm.open()
             self._auditing.event("unsealed")
+            self._workers.unsealed()
         log.info("seal_state", sealed=status.sealed, initialized=status.initialized, reason=status.last_seal_reason)
         self._grpc_health.refresh()
 

@@ -183,12 +183,11 @@ class Interceptor:
 
     def describe_calls(self) -> list[tuple[str, str, str, float]]:
         """Return the id, method, client address and duration in seconds of every call in this process."""
-        return [(call.id, entry.name, call.remote_address, age_s) for entry, call, age_s in self.calls_in_progress()]
-
-    def calls_in_progress(self) -> list[tuple[Entry, Call, float]]:
-        """Return every call in progress, with its duration in seconds."""
         now = self._runtime.monotonic()
-        return [(entry, call, now - started) for _, started, entry, call in self._running.values()]
+        return [
+            (call.id, entry.name, call.remote_address, now - started)
+            for _, started, entry, call in self._running.values()
+        ]
 
     async def serve(
         self,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
@@ -13,8 +13,6 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, RawBody, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.gateways.common.call import Call
-from holdfast.gateways.common.interceptor import Entry
 from holdfast.proto.errors import NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import sys_mount
@@ -38,14 +36,17 @@ _OURS = "holdfast"
 
 
 class ObservingPaths:
-    """Serves the per-node observability paths. in_flight: returns the in-flight requests and their ages in seconds."""
+    """Serves the per-node observability paths.
+
+    in_flight: returns the id, method, client address and age in seconds of each request in flight.
+    """
 
     def __init__(
         self,
         config: NodeConfig,
         metrics: Metrics,
         runtime: Runtime,
-        in_flight: Callable[[], Sequence[tuple[Entry, Call, float]]],
+        in_flight: Callable[[], Awaitable[Sequence[tuple[str, str, str, float]]]],
     ) -> None:
         self._in_flight = in_flight
         self._config = config
@@ -94,6 +95,7 @@ class ObservingPaths:
         ]
 
     async def _read_metrics(self, ctx: ActionContext) -> Response:
+        await self._metrics.refresh()
         if ctx.data["format"] == "prometheus":
             return Response(raw=RawBody(content_type=CONTENT_TYPE, body=self._metrics.exposition()))
         now = self._runtime.now()
@@ -104,12 +106,12 @@ class ObservingPaths:
         now = self._runtime.wall_clock()
         return Response(
             data={
-                call.id: {
+                call_id: {
                     "start_time": rfc3339_of(now - age_s),
-                    "client_remote_address": call.remote_address,
-                    "request_method": entry.name,
+                    "client_remote_address": address,
+                    "request_method": method,
                 }
-                for entry, call, age_s in self._in_flight()
+                for call_id, method, address, age_s in await self._in_flight()
             }
         )
 

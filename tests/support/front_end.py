@@ -4,6 +4,7 @@ calls between nodes that stay in memory. Only consensus, TLS and gRPC's own tran
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -206,7 +207,9 @@ class FrontEndNode:
             *RaftPaths(consensus, nobody, admitted=self.admit, runtime=runtime).mounts(),
             *LeadershipPaths(consensus, folder=Path(), runtime=runtime).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
-            *ObservingPaths(nobody, self.metrics, runtime, lambda: self.interceptor.calls_in_progress()).mounts(),
+            *ObservingPaths(
+                nobody, self.metrics, runtime, lambda: asyncio.sleep(0, self.interceptor.describe_calls())
+            ).mounts(),
         ]
 
     async def admit(self, node_id: str) -> None:

@@ -140,6 +140,7 @@ def running_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[R
         for node in cluster.nodes:
             running.unseal(node)
         cluster.wait_serving()
+        cluster.wait_for_workers()
         try:
             yield running
         finally:

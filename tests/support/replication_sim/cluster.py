@@ -106,7 +106,7 @@ class SimulatedNode(Node):
     def _wire_gateways(self) -> None:
         self._loop_lag = _Unused()
         self._grpc_health = SimpleNamespace(refresh=lambda: None, start=lambda: asyncio.sleep(0))
-        self._listeners, self._metrics_server = {}, None
+        self._ports, self._metrics_server = SimpleNamespace(start=lambda: asyncio.sleep(0)), None
         self.snapshots = SnapshotStreams(
             self._config.node_id,
             handle=self._handle,

@@ -1,0 +1,35 @@
+"""What the main process tells a worker about the node."""
+
+from __future__ import annotations
+
+import msgspec
+
+from holdfast.server.config import NodeConfig
+
+
+class Assignment(msgspec.Struct, frozen=True, kw_only=True):
+    """What a worker needs to start. It reads no configuration file, which may have changed since the node started.
+
+    config: without the seal, HSM and snapshot settings, which contain credentials.
+    sockets: the inherited descriptors of each listener, by the field name of its address.
+    usage: the inherited descriptor of the shared memory that counts requests in flight.
+    """
+
+    number: int
+    config: NodeConfig
+    has_hsm: bool
+    sockets: dict[str, list[int]]
+    usage: int
+
+
+class NodeHints(msgspec.Struct, frozen=True, kw_only=True):
+    """State of the main process that a worker may see late. No safety property depends on it.
+
+    accepts_batches: the node is the leader, and not a secondary.
+    leader_address: where to redirect a client that asks for the leader; empty if this node leads or no node does.
+    log_levels: the levels that were set through `sys/loggers`.
+    """
+
+    accepts_batches: bool
+    leader_address: str
+    log_levels: dict[str, int]

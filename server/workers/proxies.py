@@ -1,0 +1,224 @@
+"""A worker's side of the link: stand-ins for the consensus module, the rate limits and the rest of the main process."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Any, NoReturn
+
+import msgspec
+
+from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Listener, Outcome, RoleListener
+from holdfast.cluster.runtime import Runtime
+from holdfast.common import json_worker
+from holdfast.common.clock import elapsed_s
+from holdfast.common.json_codec import is_expensive_value
+from holdfast.core.mounts.router import MatchedPath
+from holdfast.core.network.report import Report
+from holdfast.core.pipeline import response_codec
+from holdfast.core.pipeline.call import HandOver
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.quotas.token_buckets import Limit, Refusal
+from holdfast.core.request import Operation, Request, Response
+from holdfast.proto.errors import HoldfastError, NoLeader, Sealed
+from holdfast.server.forwarding import encode_request
+from holdfast.server.workers.link import Link
+from holdfast.server.workers.routes import is_delegated
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch, Precondition, Record
+from holdfast.storage.keyring import Keyring
+
+_FLAGS = ("node_retries", "counted", "authenticate_only")
+"""The fields of a Request that matter within a node and that forwarding between nodes leaves out."""
+
+
+class ConsensusProxy:
+    """The part of `Consensus` that `Core` uses in a worker. A worker holds no lease and sees no pending proposals."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+        self._listeners: list[Listener] = []
+        self._next_barrier: list[asyncio.Future[HoldfastError | None]] = []
+        """The requests that wait for a read barrier that has not been sent yet."""
+        self._next_timeout_s = 0.0
+        self._tasks: set[asyncio.Task[None]] = set()
+        link.handlers["applied"] = self._applied
+
+    def subscribe(self, listener: Listener) -> Callable[[], None]:
+        """Register a listener for applied changes, and return a function that unregisters it."""
+        self._listeners.append(listener)
+        return lambda: self._listeners.remove(listener)
+
+    def on_role_change(self, listener: RoleListener) -> Callable[[], None]:
+        """Do nothing: only forwarded writes need to know, and the main process forwards."""
+        return lambda: None
+
+    def current(self) -> bool:
+        """Return False: changes may be on their way to this process."""
+        return False
+
+    def settled(self, keys: Iterable[bytes]) -> int | None:
+        """Return None, so that a batch has all of its preconditions."""
+        return None
+
+    def overdue(self) -> bool:
+        """Return False: this process has no consensus timers."""
+        return False
+
+    async def get(self, key: bytes) -> Record | None:
+        """Return a record of the node's applied state."""
+        record = await self._link.call("get", key)
+        return None if record is None else Record(*record)
+
+    async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """Return the values of several records."""
+        values: list[bytes | None] = await self._link.call("values", keys)
+        return values
+
+    async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
+        """List the encrypted segments directly below a key."""
+        return [*map(tuple, await self._link.call("children", prefix, after, limit))]
+
+    async def duplicate_of(self, request_key: bytes) -> bytes | None:
+        """Return the recorded response of an applied request id."""
+        response: bytes | None = await self._link.call("duplicate_of", request_key)
+        return response
+
+    async def read_barrier(self, *, timeout_s: float) -> None:
+        """Wait until this process has been told of every write that was acknowledged before this call.
+
+        The requests of one event loop iteration share a barrier, which is sent after all of them have arrived.
+        """
+        loop = asyncio.get_running_loop()
+        ends_at = loop.time() + timeout_s
+        while True:
+            if not self._next_barrier:
+                self._next_timeout_s = timeout_s
+                task = loop.create_task(self._send_barrier())
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+            elif timeout_s < self._next_timeout_s:
+                self._next_timeout_s = timeout_s
+            passed = loop.create_future()
+            self._next_barrier.append(passed)
+            if (error := await passed) is None:
+                return
+            timeout_s = ends_at - loop.time()
+            if not isinstance(error, NoLeader) or timeout_s <= 0:  # otherwise another request's timeout has passed
+                raise type(error)(error.message, retry_after_ms=error.retry_after_ms, details=error.details)
+
+    async def _send_barrier(self) -> None:
+        waiting, self._next_barrier = self._next_barrier, []
+        error = None
+        try:
+            await self._link.call("read_barrier", self._next_timeout_s)
+        except HoldfastError as failure:
+            error = failure
+        for passed in waiting:
+            if not passed.done():
+                passed.set_result(error)
+
+    def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
+        for listener in self._listeners:
+            listener(revision, changed)
+
+
+class MainProxy:
+    """Implements `MainProcess` and `MainAudit`, and holds the data keys that the main process sends.
+
+    worker: this worker's number, from 1.
+    """
+
+    def __init__(self, link: Link, worker: int, runtime: Runtime) -> None:
+        self._link = link
+        self._runtime = runtime
+        self.worker = worker
+        self.accepts_batches = False
+        self._barrier: Barrier | None = None
+        self._sealed = False
+        self._reported_encryptions = 0
+        link.handlers["keys"] = self._adopt_keys
+
+    def barrier(self) -> Barrier:
+        """Return the open barrier. Raises Sealed."""
+        if self._barrier is None:
+            raise Sealed("this node is sealed: unseal it with `holdfast operator unseal`, or use another node")
+        return self._barrier
+
+    def drop_keys(self) -> None:
+        """Drop the keys permanently."""
+        barrier, self._barrier, self._sealed = self._barrier, None, True
+        if barrier is not None:
+            barrier.close()
+
+    def _adopt_keys(self, exported: bytes, fence: Sequence[Any] | None) -> None:
+        assert not self._sealed, "the main process sends no keys after it has sealed"
+        keyring, precondition = Keyring.from_data_keys(exported), None if fence is None else Precondition(*fence)
+        if self._barrier is None:
+            self._barrier = Barrier(keyring, self._runtime.random_bytes, fence=precondition, refresh=self._refresh_keys)
+            return
+        assert precondition is not None, "a rotated keyring is stored"
+        unreported = self._barrier.encryptions - self._reported_encryptions
+        self._barrier.adopt(keyring, precondition)  # a new key term resets the count
+        self._reported_encryptions = self._barrier.encryptions - unreported
+
+    async def _refresh_keys(self) -> None:
+        await self._link.call("refresh_keys")
+
+    async def synchronize(self) -> None:
+        """Wait until this process has been told of all that the node has applied. Raises if the node may not serve."""
+        await self._link.call("synchronize")
+
+    def delegates(self, found: MatchedPath, operation: Operation) -> bool:
+        """Return whether a worker may run this operation."""
+        return is_delegated(found, operation)
+
+    async def handle(self, request: Request) -> Response:
+        """Serve a request in the main process."""
+        sent_s = elapsed_s()
+        payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
+        flags = {name: True for name in _FLAGS if getattr(request, name)}
+        return await response_codec.decode_async(await self._link.call("handle", payload, sent_s, flags))
+
+    async def commit(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
+        """Have the main process propose a batch, and report the encryptions since the previous batch."""
+        total = self.barrier().encryptions
+        encryptions, self._reported_encryptions = total - self._reported_encryptions, total
+        encoded = msgspec.msgpack.encode(batch)
+        outcome = await self._link.call("commit", encoded, lock_key, elapsed_s() + timeout_s, encryptions)
+        if outcome is None:
+            return Conflicted(b"")
+        return Applied(outcome) if isinstance(outcome, int) else Duplicate(outcome)
+
+    async def start_chain(self, device: str, chain: str) -> None:
+        """Record in the node's audit chain that a chain of this worker has started."""
+        await self._link.call("start_chain", device, chain)
+
+    def end_chain(self, chain: str, lines: int) -> None:
+        """Record in the node's audit chain how many lines a chain of this worker has."""
+        self._link.notify("end_chain", chain, lines)
+
+    async def record(self, device: str, entries: Sequence[bytes]) -> None:
+        """Append entries to the node's own audit chain."""
+        await self._link.call("record", device, entries)
+
+
+class RateLimiterProxy(RateLimiter):
+    """Selects the quotas in the worker, and takes tokens from the buckets of the main process."""
+
+    def __init__(self, link: Link, *, runtime: Runtime, on_refused: Callable[[str, str], None]) -> None:
+        super().__init__(runtime=runtime, on_refused=on_refused)
+        self._link = link
+
+    async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Refusal | None:
+        """Take a token from all of these buckets or from none."""
+        refusal = await self._link.call("take_tokens", buckets)
+        return None if refusal is None else Refusal(*refusal)
+
+
+class ReportProxy(Report):
+    """Hands over each request that a network rule denies or would deny, so that the node has one report."""
+
+    def note(self, *_denial: Any, **_mode: Any) -> NoReturn:
+        """Raise HandOver."""
+        raise HandOver

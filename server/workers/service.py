@@ -1,0 +1,185 @@
+"""The main process's side of the link: what one worker may ask for, and what it is told."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import msgspec
+
+from holdfast.cluster.raft.consensus import Applied, Consensus, Duplicate
+from holdfast.common import json_worker
+from holdfast.common.clock import elapsed_s
+from holdfast.core.audit.devices import AuditDevices
+from holdfast.core.core import Core
+from holdfast.core.pipeline import idempotency, response_codec
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.quotas.token_buckets import Limit, Refusal
+from holdfast.core.request import Request, Response
+from holdfast.gateways.common.shedding import RETRY_AFTER_MS, WAITING_MAX, Lane
+from holdfast.proto.errors import Overloaded, Unavailable
+from holdfast.server.forwarding import decode_request
+from holdfast.server.workers.link import Link
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch, Record
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+_NOTICEABLE_WAIT_S = 1.0
+"""A request that waited longer than this for the main process has the wait added to the age of its request id."""
+
+_decode_batch = msgspec.msgpack.Decoder(Batch).decode
+
+
+def _unauthenticated_lane() -> Lane:
+    return Lane(waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=time.monotonic, cpu_clock=time.thread_time)
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeParts:
+    """The components of the main process that all workers use.
+
+    handle: serves a request like `Core.handle`.
+    read: returns a record like `Consensus.get`, without yielding to the event loop.
+    barrier: returns the open barrier after checking quorum contact; raises Sealed.
+    unauthenticated: paces the requests without a valid token that the workers hand over.
+    """
+
+    core: Core
+    handle: Callable[[Request], Awaitable[Response]]
+    consensus: Consensus
+    read: Callable[[bytes], Record | None]
+    barrier: Callable[[], Barrier]
+    rate_limiter: RateLimiter
+    audit: AuditDevices
+    unauthenticated: Lane = field(default_factory=_unauthenticated_lane)
+
+
+class WorkerService:
+    """Serves one worker. Create it while the node is unsealed, and `close` it when the worker has gone."""
+
+    def __init__(self, link: Link, parts: NodeParts) -> None:
+        self._link = link
+        self._parts = parts
+        self._barrier = parts.barrier()
+        self._sent_keyring: Keyring | None = None
+        self._chains: dict[str, asyncio.Future[int | None]] = {}
+        link.handlers |= {
+            "get": parts.read,
+            "values": self._values,
+            "children": parts.consensus.children,
+            "duplicate_of": parts.consensus.duplicate_of,
+            "synchronize": self._synchronize,
+            "read_barrier": self._read_barrier,
+            "refresh_keys": self._refresh_keys,
+            "commit": self._commit,
+            "handle": self._handle,
+            "take_tokens": self._take_tokens,
+            "start_chain": self._start_chain,
+            "end_chain": self._end_chain,
+            "record": self._record,
+        }
+        self._unsubscribe = parts.consensus.subscribe(self._applied)
+        self._send_keys()
+
+    def forget(self) -> None:
+        """Clear the worker's caches."""
+        self._link.notify("forget")
+
+    def close(self) -> None:
+        """Stop sending changes, and record the audit chains that the worker did not end."""
+        self._unsubscribe()
+        for chain in list(self._chains):
+            self._end_chain(chain, None)
+
+    def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
+        if changed:
+            self._link.notify("applied", revision, changed)
+
+    def _values(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        return [None if record is None else record.value for record in map(self._parts.read, keys)]
+
+    def _send_keys(self) -> None:
+        """Send the data keys if they have changed. Raises Sealed, also if the node was unsealed again meanwhile."""
+        self._parts.barrier()
+        keyring = self._barrier.keyring
+        keyring.name_cipher()  # raises Sealed if this barrier is closed
+        if keyring is not self._sent_keyring:
+            self._link.notify("keys", keyring.export_data_keys(), self._barrier.fence)
+            self._sent_keyring = keyring
+
+    async def _refresh_keys(self) -> None:
+        await self._barrier.refresh()
+        self._send_keys()
+
+    def _synchronize(self) -> None:
+        """Raise unless this node may serve. The worker receives the result after all changes applied so far."""
+        self._send_keys()
+        if (refuse := self._parts.core.refuse) is not None:
+            refuse()
+
+    def _read_barrier(self, timeout_s: float) -> Coroutine[Any, Any, None] | None:
+        self._synchronize()
+        return None if self._parts.consensus.current() else self._wait_until_current(timeout_s)
+
+    async def _wait_until_current(self, timeout_s: float) -> None:
+        await self._parts.consensus.read_barrier(timeout_s=timeout_s)
+        self._synchronize()
+
+    async def _commit(self, batch: bytes, lock_key: str, deadline_s: float, encryptions: int) -> int | bytes | None:
+        """Propose a batch. Return its revision, the recorded response of a duplicate, or None after a conflict."""
+        self._send_keys()
+        self._barrier.count_encryptions(encryptions)
+        match await self._parts.core.commit_for_worker(_decode_batch(batch), lock_key, _remaining_s(deadline_s)):
+            case Applied(revision):
+                return revision
+            case Duplicate(response):
+                return response
+            case _:
+                return None
+
+    async def _handle(self, payload: bytes, sent_s: float, flags: dict[str, bool]) -> bytes:
+        """Serve a request that the worker has handed over. flags: the fields that forwarding does not carry."""
+        parts = self._parts
+        request = await json_worker.parse(payload, lambda: decode_request(payload, forwarded_by=""))
+        known = request.token and await parts.core.inspector.knows_token(request.token, request.remote_address)
+        if not known and not await parts.unauthenticated.admit(len(payload)):
+            raise Overloaded(
+                "this node is overloaded and rejects requests without a valid token first: retry, or use another node",
+                retry_after_ms=RETRY_AFTER_MS,
+            )
+        request_id = request.request_id
+        if request_id is not None and (waited_s := elapsed_s() - sent_s) > _NOTICEABLE_WAIT_S:
+            request_id = idempotency.aged(request_id, waited_s)
+        timeout_s = _remaining_s(sent_s + request.timeout_s)
+        request = msgspec.structs.replace(request, timeout_s=timeout_s, request_id=request_id, **flags)
+        return await response_codec.encode_async(await parts.handle(request))
+
+    async def _take_tokens(self, buckets: Sequence[Any]) -> Refusal | None:
+        return await self._parts.rate_limiter.take([(tuple(key), Limit(*limit)) for key, limit in buckets])
+
+    async def _start_chain(self, device: str, chain: str) -> None:
+        lines = self._chains[chain] = asyncio.get_running_loop().create_future()
+        await self._parts.audit.record_worker_chain(self._transaction(), device, chain, lines)
+
+    def _end_chain(self, chain: str, lines: int | None) -> None:
+        if (ended := self._chains.pop(chain, None)) is not None:
+            ended.set_result(lines)
+
+    async def _record(self, device: str, entries: Sequence[bytes]) -> None:
+        await self._parts.audit.record_for_worker(self._transaction(), device, entries)
+
+    def _transaction(self) -> Transaction:
+        return Transaction(self._parts.consensus, self._parts.barrier())
+
+
+def _remaining_s(deadline_s: float) -> float:
+    """Return the time until a deadline on the machine's clock. A message waits in the link while this process is
+    paused, and a write must not be proposed after its request id has expired.
+    """
+    if (remaining_s := deadline_s - elapsed_s()) <= 0:
+        raise Unavailable("the deadline passed before anything was changed: retry, or increase the timeout")
+    return remaining_s

@@ -1,0 +1,215 @@
+"""The composition root of a worker process: its gateways and listeners, and the orders of the main process."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import mmap
+import os
+import socket
+from collections.abc import Coroutine, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, NoReturn, cast
+
+import msgspec
+import structlog
+
+import holdfast
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.watch import Watches
+from holdfast.gateways.asgi import App, Receive, Scope, Send
+from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
+from holdfast.gateways.azure.gateway import AzureGateway
+from holdfast.gateways.common.interceptor import Interceptor
+from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
+from holdfast.gateways.common.snapshots import SnapshotStreams
+from holdfast.gateways.common.usage import Usage
+from holdfast.gateways.grpc.gateway import GrpcGateway
+from holdfast.gateways.grpc.kv_service import KvService
+from holdfast.gateways.grpc.logical_service import LogicalService
+from holdfast.gateways.grpc.rpc import methods_of
+from holdfast.gateways.listener import Gateways
+from holdfast.gateways.vault.gateway import VaultGateway
+from holdfast.proto.errors import Fatal, HoldfastError
+from holdfast.proto.v1 import kv_pb2, logical_pb2
+from holdfast.server.client_ports import ClientPorts
+from holdfast.server.config import ConfigError, cache_bytes, core_settings
+from holdfast.server.exits import EXIT_ERROR
+from holdfast.server.garbage_collector import GarbageCollector
+from holdfast.server.memory import lock_memory
+from holdfast.server.process import harden, settle_garbage_collector
+from holdfast.server.telemetry.logging import configure
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.workers.link import Link
+from holdfast.server.workers.messages import Assignment, NodeHints
+from holdfast.server.workers.metrics import snapshot
+from holdfast.server.workers.relay import Relay
+from holdfast.server.workers.routes import worker_engines
+from holdfast.server.workers.worker_core import WorkerCore
+
+SEALED_DRAIN_S = 4.0
+"""How long a sealed worker waits for its last calls, such as the one that sealed the node."""
+
+AUDIT_OUTAGE_EVERY_S = 10.0
+"""The minimum time between two reports that this worker cannot audit."""
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+async def run(descriptor: int) -> NoReturn:
+    """Serve clients until the main process dismisses this worker or goes away, then exit."""
+
+    def report(error: Fatal) -> None:
+        link.notify("fatal", error.reason, error.message)
+
+    link = Link(on_closed=partial(os._exit, EXIT_ERROR), on_fatal=report)
+    loop = asyncio.get_running_loop()
+    await loop.create_unix_connection(lambda: link, sock=socket.socket(fileno=descriptor))
+    assignment = msgspec.msgpack.decode(await link.call("assignment"), type=Assignment)
+    config = assignment.config
+    harden(inspectable=config.chaos.throwaway)
+    configure(config.log, node_id=config.node_id)
+    loop.set_exception_handler(_log_exception)
+    try:
+        lock_memory(config.memory_lock)
+        await Worker(link, assignment, replace(Runtime(), on_fatal=report)).serve()
+    except (ConfigError, HoldfastError, OSError):
+        log.exception("worker_cannot_serve", worker=assignment.number)
+        os._exit(EXIT_ERROR)
+    os._exit(0)  # without waiting for threads: everything that matters has been written
+
+
+def _log_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    log.error("unexpected exception in the event loop", what=context.get("message"), exc_info=context.get("exception"))
+
+
+class Worker:
+    """A worker's components. It has no keys until `serve` asks for them."""
+
+    def __init__(self, link: Link, assignment: Assignment, runtime: Runtime) -> None:
+        self._link = link
+        self._assignment = assignment
+        self._runtime = runtime
+        config = assignment.config
+        self._metrics = Metrics(version=holdfast.__version__)
+        usage = Usage.shared(memoryview(mmap.mmap(assignment.usage, 0)), assignment.number)
+        self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime, usage=usage)
+        self._core = WorkerCore(
+            link,
+            node_id=config.node_id,
+            worker=assignment.number,
+            engines=worker_engines(hsm=assignment.has_hsm),
+            metrics=self._metrics,
+            runtime=runtime,
+            on_audit_outage=self._report_audit_outage,
+            **core_settings(config),
+        )
+        self._relay = Relay(link)
+        self._local = self._wire_gateways()
+        self._ports = ClientPorts(config, self._serve_call)
+        self._hints = NodeHints(accepts_batches=False, leader_address="", log_levels={})
+        self._outage_due_s = float("-inf")
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._dismissed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
+        link.handlers |= {
+            "ping": self._ping,
+            "hints": self._adopt_hints,
+            "trust": lambda authorities: self._spawn(self._trust(authorities)),
+            "reload_certificates": self._reload_certificates,
+            "metrics": lambda: snapshot(self._metrics.families()),
+            "calls": self._interceptor.describe_calls,
+            "seal": self._seal,
+            "stop": self._stop,
+        }
+
+    def _wire_gateways(self) -> App:
+        """Create the gateways for the calls that are not relayed. Those need neither watches nor snapshots."""
+        core, interceptor, runtime, config = self._core, self._interceptor, self._runtime, self._assignment.config
+        kv = KvService(core.handle, core.read_all, cast("Watches", None))
+        methods = {
+            **methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], kv),
+            **methods_of(logical_pb2.DESCRIPTOR.services_by_name["LogicalService"], LogicalService(core.handle)),
+        }
+        self._methods = {path: method for path, method in methods.items() if method.entry.stream_s is None}
+        gateways = Gateways(
+            grpc=GrpcGateway(interceptor, self._methods),
+            vault=VaultGateway(
+                interceptor, core.handle, cast("SnapshotStreams", None), lambda: self._hints.leader_address
+            ),
+            azure=AzureGateway(interceptor, core.handle, config.azure),
+            aws=AwsGateway(interceptor, core.handle, core.signer, config.aws, now=runtime.now),
+        )
+        signing_token = partial(token_of_access_key, core.signer, runtime.now)
+        return LoadShedder(
+            gateways,
+            Credentials(knows_token=core.knows_token, signing_token=signing_token, clock=runtime.monotonic),
+            overdue=lambda: False,
+            has_capacity=lambda: interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
+            on_request=lambda: None,
+            on_shed=self._metrics.request_shed,
+            clock=runtime.monotonic,
+        )
+
+    async def _serve_call(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Relay Vault's `sys/` paths and the gRPC methods that this worker lacks, and serve all other calls."""
+        path: str = scope["path"]
+        relayed = path.startswith(("/v1/sys/", "/holdfast.v1.", "/grpc.")) and path not in self._methods
+        await (self._relay if relayed else self._local)(scope, receive, send)
+
+    async def serve(self) -> None:
+        """Get the keys and accept connections. When dismissed, finish the calls in progress and the audit chains."""
+        await self._link.call("connect")
+        if self._tasks:  # the trusted client CAs
+            await asyncio.wait(self._tasks)
+        await self._ports.start(self._assignment.sockets)
+        settle_garbage_collector()
+        GarbageCollector(cache_bytes(self._assignment.config)).start()
+        self._link.notify("ready")
+        drain_s = await self._dismissed
+        self._ports.close()
+        await asyncio.gather(self._interceptor.drain(drain_s), self._relay.drain(drain_s))
+        await self._ports.stop()
+        await self._core.close()
+        await self._link.call("last_metrics", snapshot(self._metrics.families()))
+
+    def _seal(self, reason: str) -> None:
+        self._core.seal(reason)
+        self._stop(SEALED_DRAIN_S)
+
+    def _stop(self, drain_s: float) -> None:
+        if not self._dismissed.done():
+            self._dismissed.set_result(drain_s)
+
+    def _ping(self) -> None:
+        self._core.suspension.poll()
+        self._link.notify("pong")
+
+    def _adopt_hints(self, hints: Mapping[str, Any]) -> None:
+        before, self._hints = self._hints, msgspec.convert(hints, NodeHints)
+        self._core.main.accepts_batches = self._hints.accepts_batches
+        for name in before.log_levels.keys() | self._hints.log_levels.keys():
+            logging.getLogger(name).setLevel(self._hints.log_levels.get(name, logging.NOTSET))
+
+    async def _trust(self, authorities: Sequence[str]) -> None:
+        try:
+            await self._ports.trust(authorities)
+        except OSError:  # exit, so that no client is admitted by a CA that was removed
+            log.exception("worker_cannot_serve", worker=self._assignment.number)
+            self._stop(0.0)
+
+    def _reload_certificates(self) -> None:
+        try:
+            self._ports.reload_certificates()
+        except OSError as error:
+            log.error("certificates_not_reloaded", reason=str(error), worker=self._assignment.number)
+
+    def _report_audit_outage(self) -> None:
+        if self._runtime.monotonic() >= self._outage_due_s:
+            self._outage_due_s = self._runtime.monotonic() + AUDIT_OUTAGE_EVERY_S
+            self._link.notify("audit_outage")
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)

@@ -1,0 +1,128 @@
+"""The request path of a worker process: the same `Core` as in the main process, over proxies."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, Unpack, cast
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.audit.devices import AuditDevices
+from holdfast.core.audit.table import TABLE_PATH
+from holdfast.core.background.suspension import SuspensionDetector
+from holdfast.core.core import Core
+from holdfast.core.network.guard import NetworkGuard
+from holdfast.core.pipeline.call import Forwarder
+from holdfast.core.plugin import Engine
+from holdfast.core.quotas.leases import LeaseQuotas
+from holdfast.core.request import Consistency, Request, Response
+from holdfast.core.tokens.access_keys import Signer
+from holdfast.proto.errors import HoldfastError, Sealed
+from holdfast.server.audit import DEVICE_TYPES
+from holdfast.server.config import CoreSettings
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.workers.link import Link
+from holdfast.server.workers.proxies import ConsensusProxy, MainProxy, RateLimiterProxy, ReportProxy
+from holdfast.storage.transaction import Transaction
+
+
+class WorkerCore:
+    """Serves requests in a worker. It has no keys until the main process sends them.
+
+    on_audit_outage: called when none of the worker's audit devices has recorded an entry.
+    """
+
+    def __init__(
+        self,
+        link: Link,
+        *,
+        node_id: str,
+        worker: int,
+        engines: Mapping[str, Engine],
+        metrics: Metrics,
+        runtime: Runtime,
+        on_audit_outage: Callable[[], None],
+        **settings: Unpack[CoreSettings],
+    ) -> None:
+        self.main = main = MainProxy(link, worker, runtime)
+        self.suspension = SuspensionDetector(runtime.monotonic)
+        self._consensus = cast("Consensus", ConsensusProxy(link))  # any other method would raise AttributeError
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._audit = AuditDevices(
+            {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
+            node_id=node_id,
+            runtime=runtime,
+            on_failure=metrics.audit_failure,
+            on_outage=on_audit_outage,
+            main=main,
+        )
+        network = NetworkGuard(runtime=runtime, event=lambda name, **data: self._spawn(self._audit.event(name, data)))
+        network.report = ReportProxy()
+        self._core = Core(
+            node_id=node_id,
+            consensus=self._consensus,
+            barrier=main.barrier,
+            engines=engines,
+            forwarder=cast("Forwarder", None),  # only the main process contacts other nodes
+            audit=self._audit,
+            runtime=runtime,
+            rate_limiter=RateLimiterProxy(link, runtime=runtime, on_refused=metrics.rate_limit_refused),
+            lease_quotas=LeaseQuotas(self._consensus, barrier=main.barrier, runtime=runtime),
+            network=network,
+            waited_s=self.suspension.waited_s,
+            main=main,
+            **settings,
+        )
+        self.knows_token = self._core.inspector.knows_token
+        self._consensus.subscribe(self._applied)
+        link.handlers["forget"] = self._core.forget
+
+    async def handle(self, request: Request) -> Response:
+        """Serve a request like `Core.handle`."""
+        is_retry = request.request_id is not None and request.request_id.age_ms > 0
+        # Only the main process has the node's operations, and knows whether a retry's first attempt can be found.
+        if request.path.startswith("sys/") or is_retry or request.authenticate_only:
+            return await self.main.handle(request)
+        if request.consistency is Consistency.STALE:
+            await self.main.synchronize()  # a paused or sealed node serves nothing, not even stale data
+        return await self._core.handle(request)
+
+    async def read_all(self, requests: Sequence[Request]) -> list[Response | HoldfastError]:
+        """Serve a batch of reads like `Core.read_all`."""
+        if all(request.consistency is Consistency.STALE for request in requests):
+            await self.main.synchronize()
+        return await self._core.read_all(requests)
+
+    async def signer(self, key_id: str, token: str) -> Signer | None:
+        """Return signing credentials like `Core.signer`."""
+        if (signer := await self._core.signer(key_id, token)) is not None:
+            return signer
+        await self.main.synchronize()  # another process may have just created them
+        return await self._core.signer(key_id, token)
+
+    def seal(self, reason: str) -> None:
+        """Drop the keys and all decrypted data, and end the audit chains."""
+        self.main.drop_keys()
+        self._core.forget()
+        self._audit.sealed(reason)
+
+    async def close(self) -> None:
+        """End the audit chains once the entries in flight are written."""
+        await self._audit.close()
+
+    def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
+        with suppress(Sealed):
+            if self.main.barrier().physical(TABLE_PATH) in changed:
+                self._spawn(self._close_disabled_devices())
+
+    async def _close_disabled_devices(self) -> None:
+        """End the chains of disabled devices without waiting for a request: the main process waits for their ends."""
+        with suppress(HoldfastError):  # the next request reports it
+            await self._audit.current(Transaction(self._consensus, self.main.barrier()))
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)

@@ -1,0 +1,115 @@
+"""Workers in one event loop: each has its own core, connected to a CoreNode by a real link."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncIterator
+from typing import Any
+
+from support.core_node import CoreNode
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.audit.devices import AuditDevices
+from holdfast.core.audit.engine import audit_mounts
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.request import Request, Response
+from holdfast.server.audit import DEVICE_TYPES
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.workers.link import Link
+from holdfast.server.workers.routes import worker_engines
+from holdfast.server.workers.service import NodeParts, WorkerService
+from holdfast.server.workers.worker_core import WorkerCore
+
+
+class RigWorker:
+    """One worker. `inbound` is the transport on which it receives: pausing it delays the main process's messages."""
+
+    core: WorkerCore
+    service: WorkerService
+    link: Link
+    inbound: asyncio.Transport
+
+    def __init__(self, node: CoreNode) -> None:
+        self._node = node
+
+    async def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
+        """Send a request to this worker, and return the response's data."""
+        return (await self.core.handle(self._node.request(operation, path, data, **more))).data
+
+
+class WorkerRig:
+    """A node with two workers. handed_over: the requests that its main process has served for them."""
+
+    def __init__(self, **settings: Any) -> None:
+        runtime = Runtime()
+        self.audit = AuditDevices({make().type: make() for make in DEVICE_TYPES}, node_id="node", runtime=runtime)
+        self._limiter = RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))
+        self.node = CoreNode(audit=self.audit, system=audit_mounts(self.audit), rate_limiter=self._limiter, **settings)
+        self.handed_over: list[Request] = []
+        self.workers: list[RigWorker] = []
+        self.node.core.on_forget = lambda: [worker.service.forget() for worker in self.workers]
+
+    async def add_worker(self) -> None:
+        """Connect another worker."""
+        node, worker, loop = self.node, RigWorker(self.node), asyncio.get_running_loop()
+        ours, worker.link = (Link(on_closed=lambda: None, on_fatal=node.runtime.on_fatal) for _ in range(2))
+        near, far = socket.socketpair()
+        await loop.create_unix_connection(lambda: ours, sock=near)
+        worker.inbound, _ = await loop.create_unix_connection(lambda: worker.link, sock=far)
+        worker.core = WorkerCore(
+            worker.link,
+            node_id="node",
+            worker=len(self.workers) + 1,
+            engines=worker_engines(hsm=False),
+            metrics=Metrics(version="0"),
+            runtime=node.runtime,
+            on_audit_outage=lambda: None,
+        )
+        worker.core.main.accepts_batches = True
+        parts = NodeParts(
+            core=node.core,
+            handle=self._handle,
+            consensus=node.consensus,
+            read=self._read,
+            barrier=node.open_barrier,
+            rate_limiter=self._limiter,
+            audit=self.audit,
+        )
+        worker.service = WorkerService(ours, parts)
+        self.workers.append(worker)
+        await worker.core.main.synchronize()
+
+    async def _handle(self, request: Request) -> Response:
+        self.handed_over.append(request)
+        return await self.node.core.handle(request)
+
+    def _read(self, key: bytes) -> Any:
+        return self.node.consensus.records.get(key)
+
+    async def close(self) -> None:
+        """Stop the workers, then close the node's audit devices."""
+        for worker in self.workers:
+            await worker.core.close()
+            with contextlib.suppress(Exception):
+                await worker.core.main.synchronize()
+            worker.link.close()
+            worker.service.close()
+        self.workers.clear()
+        await self.audit.close()
+        for _ in range(10):  # both ends of each link close
+            await asyncio.sleep(0)
+
+
+@contextlib.asynccontextmanager
+async def worker_rig(**settings: Any) -> AsyncIterator[WorkerRig]:
+    """Yield an initialized node with two workers. settings: for CoreNode."""
+    rig = WorkerRig(**settings)
+    await rig.node.bootstrap()
+    await rig.add_worker()
+    await rig.add_worker()
+    try:
+        yield rig
+    finally:
+        await rig.close()
