@@ -211,7 +211,15 @@ class Receiver:
 
     @property
     def primary(self) -> RemotePrimary | None:
-        """The client for the primary, while this node is receiving."""
+        """The client for the current primary, while this node is receiving from it.
+
+        After a change of primary, a pull from the previous one may still be in progress. That cluster must get no
+        further status reports, because it may know this cluster under the same ID and in another role.
+        """
+        following = self._state_tracker.following
+        site = None if following is None else following.primary
+        if self._primary is None or site is None or site.cluster_id != self._primary.site.cluster_id:
+            return None
         return self._primary
 
     @property

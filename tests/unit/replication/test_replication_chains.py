@@ -63,6 +63,37 @@ async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_o
 
 
 @virtual
+async def test_a_replaced_performance_secondary_does_not_make_the_primary_forget_its_successor() -> None:
+    """Rome is a former primary of both London and Milan, so both know it under the same ID."""
+    async with clusters("London", "Rome", "Milan") as (london, rome, milan):
+        await rome.write("x", b"1")
+        await follow(london, rome, mode=Mode.PERFORMANCE)
+        await follow(milan, rome)
+        await until(lambda: has(london, secret_key("x"), b"1"), "a copy")
+        await (await london.leading()).transitions.promote(Mode.PERFORMANCE, force=False)
+        await london.write("y", b"1")
+        await until(lambda: has(milan, secret_key("y"), b"1"), "Milan receives London's data through Rome")
+        await in_step(milan, rome)
+        primary = (await london.leading()).state_tracker
+        await until(lambda: primary.current.secondaries[0].heirs, "London knows Milan")
+        london.world.cut = {frozenset(("London", "Milan"))}
+        receiver = (await rome.leading()).receiver
+        pull = receiver._pull
+
+        async def slow_pull(*arguments: object) -> object:
+            await asyncio.sleep(12)
+            return await pull(*arguments)
+
+        receiver._pull = slow_pull
+        await asyncio.sleep(2)
+        await (await milan.leading()).transitions.promote(force=False)
+        await asyncio.sleep(15)
+        london.world.cut = set()
+        await london.write("x", b"2")
+        await until(lambda: has(milan, secret_key("x"), b"2"), "London sends to Milan")
+
+
+@virtual
 async def test_a_promoted_performance_secondary_keeps_its_own_secondary_and_so_does_the_old_primary() -> None:
     async with chain() as (london, rome, milan):
         await in_step(milan, rome)
