@@ -18,6 +18,9 @@ from holdfast.engines.kv.stages import PENDING
 from holdfast.engines.kv.versions import hex_id_of, id_of
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
+VERSION = "version"
+"""The `field` of a NotFound that concerns a version of an existing secret."""
+
 
 def select_version(data: dict[str, Any], secret: Secret) -> int:
     """Return the number of the version selected by `version`, `version_id` or `stage`, by default the current version.
@@ -31,9 +34,15 @@ def select_version(data: dict[str, Any], secret: Secret) -> int:
         selected.append(secret.labels().get(data["stage"]))
     number = selected[0] if selected else secret.current
     if number is None or None in selected or number not in secret.versions:
-        raise NotFound("the secret has no such version: it was never written, or was removed because of max_versions")
+        raise NotFound(
+            "the secret has no such version: it was never written, or was removed because of max_versions",
+            field=VERSION,
+        )
     if set(selected) > {number}:
-        raise FailedPrecondition("version, version_id and stage select different versions: send only one of them")
+        raise FailedPrecondition(
+            "version, version_id and stage select different versions: send only one of them",
+            details={"kind": "versions_differ"},
+        )
     return number
 
 
@@ -60,6 +69,7 @@ def secret_details(secret: Secret) -> dict[str, Any]:
         "description": secret.description,
         "replicas": list(secret.replicas),
         "key": secret.key,
+        **({"key_id": secret.key_id} if secret.key_id else {}),
         "tags": secret.custom_metadata,
         "current_version": secret.current,
         "stages": _stages(secret),
@@ -77,7 +87,7 @@ def version_details(secret: Secret, number: int) -> dict[str, Any]:
         "version": number,
         "version_id": version_id,
         "hex_id": hex_id_of(version_id),
-        "stages": sorted(label for label, at in secret.labels().items() if at == number),
+        "stages": [label for label, at in secret.labels().items() if at == number],
         "created_time": rfc3339(version.created),
         "updated_time": rfc3339(attributes.updated or version.created),
         "deletion_time": _time(version.deletion),
@@ -123,7 +133,7 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
         raise FailedPrecondition("the secret is deleted: recover it to read it", details=DELETED)
     number = await select_version_to_read(ctx, secret)
     if not secret.readable(number, ctx.now):
-        raise NotFound("this version is deleted or destroyed")
+        raise NotFound("this version is deleted or destroyed", field=VERSION)
     if ctx.data["accessed"]:
         await accesses.record_access(view, secret, ctx.now)
     content = await read_content(ctx, view, secret, number)

@@ -158,5 +158,5 @@ async def authorize_metadata_changes(ctx: HandlerContext, secret: Secret | None,
 def _metadata_parameters(ctx: HandlerContext) -> dict[str, Any]:
     """Return the request's settings and tags, as parameters of metadata/<path>."""
     source = ctx.data.get("settings") or ctx.data
-    sent = {**{name: source.get(name) for name in SETTINGS}, "tags": ctx.data.get("tags")}
+    sent = {**{name: source.get(name) for name in SETTINGS if name != "key_id"}, "tags": ctx.data.get("tags")}
     return {name: value for name, value in sent.items() if value is not None}

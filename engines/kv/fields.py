@@ -133,6 +133,9 @@ SETTINGS: Mapping[str, Field] = {
         pattern=r"[^\x00-\x1f]+/[^/\x00-\x1f]+",
         rule="a mount path, a slash and a key name",
     ),
+    "key_id": Text(
+        "With `key`: the KmsKeyId that AWS clients see. Defaults to the key's ARN.", default=None, bytes_max=2048
+    ),
     "replicas": Texts(
         "The clusters to replicate the secret to, by their names in sys/replication.",
         default=None,

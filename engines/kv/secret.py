@@ -67,6 +67,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     rotates: whether the secret has a rotation record (`rotation.py`).
     promised: the version id reserved by a rotation in progress, or "".
     key: the transit key ("<mount>/<name>") that additionally encrypts new versions, or "".
+    key_id: the name by which an AWS client selected `key`. It is only displayed, so older releases may drop it.
     guarded: whether the secret has a resource policy (`resource_policy.py`).
     replicas: the clusters that AWS clients requested replication to.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
@@ -88,6 +89,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     rotates: bool = False
     promised: str = ""
     key: str = ""
+    key_id: str | msgspec.UnsetType = msgspec.UNSET
     guarded: bool = False
     replicas: tuple[str, ...] = ()
     deleted: datetime | None = None
@@ -256,6 +258,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         description: str | None = None,
         replicas: tuple[str, ...] | None = None,
         key: str | None = None,
+        key_id: str | None = None,
     ) -> Secret:
         """Return the secret with updated settings. None leaves a setting unchanged.
 
@@ -272,6 +275,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
             description=self.description if description is None else description,
             replicas=self.replicas if replicas is None else replicas,
             key=self.key if key is None else key,
+            key_id=self.key_id if key is None else key_id or msgspec.UNSET,
         )
 
     def stored_versions(self) -> list[int]:

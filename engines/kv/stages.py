@@ -39,7 +39,10 @@ def attach_labels(labels: Mapping[str, int], wanted: Iterable[str], number: int)
 
     If AWSCURRENT moves, AWSPREVIOUS is attached to the version that was current before.
     """
-    after = {**labels, **dict.fromkeys(wanted, number)}
+    attached = dict.fromkeys(wanted, number)
+    after = {
+        label: at for label, at in labels.items() if attached.get(label, at) == at
+    } | attached  # in the order given
     before = labels.get(CURRENT)
     if before is not None and after[CURRENT] != before:
         after[PREVIOUS] = before

@@ -8,6 +8,10 @@ from __future__ import annotations
 import base64
 
 from holdfast.core.plugin import HandlerContext, Operation
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+
+_KEY_ERRORS = (FailedPrecondition, InvalidArgument, NotFound)
+"""The exact error classes that indicate a missing or unusable key."""
 
 
 async def transit_encrypt(ctx: HandlerContext, key: str, data: bytes) -> bytes:
@@ -24,5 +28,14 @@ async def _call_transit(ctx: HandlerContext, what: str, key: str, member: str, d
     mount, _, name = key.rpartition("/")
     encrypts = what == "encrypt"
     payload = base64.b64encode(data).decode() if encrypts else data.decode()
-    response = await ctx.elsewhere(Operation.UPDATE, f"{mount}/{what}/{name}", {member: payload})
+    try:
+        response = await ctx.elsewhere(Operation.UPDATE, f"{mount}/{what}/{name}", {member: payload})
+    except _KEY_ERRORS as error:
+        if type(error) not in _KEY_ERRORS:
+            raise
+        raise type(error)(
+            f"the secret's transit key is missing or cannot {what}: {error.message}",
+            field=error.field,
+            details={"kind": f"{what}_failed", **error.details},
+        ) from None
     return str(response["ciphertext"]).encode() if encrypts else base64.b64decode(response["plaintext"])

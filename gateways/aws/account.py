@@ -9,14 +9,16 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.core.request import Operation, Request, Response
+from holdfast.engines.kv.details import VERSION
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.engines.kv.records import not_found
 from holdfast.engines.kv.versions import arn_suffix
-from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
+from holdfast.gateways.aws.errors import aws_error
 from holdfast.gateways.aws.names import AwsConfig, name_of, path_of, without_suffix
+from holdfast.gateways.aws.validation import validation_error
 from holdfast.gateways.common.bodies import check_value_count
 from holdfast.gateways.common.call import Call, data_of, request_of
-from holdfast.gateways.common.validation import describe_validation_error
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 T = TypeVar("T")
 
@@ -26,9 +28,15 @@ _BOM = b"\xef\xbb\xbf"
 
 
 class Account:
-    """The context of one request. handle: `Core.handle`. body, now: the request's body and time."""
+    """The context of one request. handle: `Core.handle`. body, now: the request's body and time.
 
-    def __init__(self, handle: Handle, call: Call, places: AwsConfig, body: bytes, now: datetime) -> None:
+    is_replica: serve only the secrets that are replicated to this region.
+    """
+
+    def __init__(
+        self, handle: Handle, call: Call, places: AwsConfig, body: bytes, now: datetime, *, is_replica: bool = False
+    ) -> None:
+        self.is_replica = is_replica
         self._handle = handle
         self._call = call
         self._body = body
@@ -46,7 +54,7 @@ class Account:
         try:
             return msgspec.json.decode(self._body.removeprefix(_BOM) or b"{}", type=form)
         except msgspec.ValidationError as error:
-            raise aws_error(INVALID_PARAMETER, f"invalid request: {describe_validation_error(error)}") from None
+            raise validation_error(error) from None
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise aws_error("SerializationException", "the request must be a JSON object in UTF-8") from None
 
@@ -82,18 +90,49 @@ class Account:
             `secret`.
         An ARN's suffix is derived from that id, so the ARN does not match a later secret with the same name.
         """
+        if not self.is_replica:
+            return await self._resolve(secret_id, read)
+        try:
+            path, secret = await self._resolve(secret_id, read)
+        except (NotFound, FailedPrecondition) as error:
+            if read == self.described or await self._is_replicated(secret_id):
+                raise
+            raise not_found() from error  # an error about a version would show a secret of another region
+        if not self.serves(secret.get("secret") or secret):
+            raise not_found()
+        return path, secret
+
+    async def _is_replicated(self, secret_id: str) -> bool:
+        """Return whether the caller can see that a secret is replicated to this region."""
+        try:
+            await self.found(secret_id, self.described)
+        except (NotFound, PermissionDenied):
+            return False
+        return True
+
+    def serves(self, secret: dict[str, Any]) -> bool:
+        """Return whether a secret, given by its metadata, exists in this region."""
+        return not self.is_replica or self.places.region in secret["replicas"]
+
+    async def _resolve(
+        self, secret_id: str, read: Callable[[str], Awaitable[dict[str, Any]]]
+    ) -> tuple[str, dict[str, Any]]:
         if not secret_id.startswith("arn:"):
             return path_of(secret_id), await read(path_of(secret_id))
         whole = self.places.name_in(secret_id)
         name, suffix = without_suffix(whole)
+        missing_version: NotFound | None = None
         if suffix:
             try:
                 secret = await read(path_of(name))
-            except NotFound:
-                secret = {}
+            except NotFound as error:
+                secret, missing_version = {}, error if error.field == VERSION else None
             if secret and arn_suffix((secret.get("secret") or secret)["id"]) == suffix:
                 return path_of(name), secret
-        return path_of(whole), await read(path_of(whole))  # a partial ARN, without the suffix
+        try:
+            return path_of(whole), await read(path_of(whole))  # a partial ARN, without the suffix
+        except NotFound as error:
+            raise missing_version or error from None
 
     def identity_fields(self, path: str, secret: dict[str, Any]) -> dict[str, Any]:
         """Return the fields that identify a secret in every response."""

@@ -1,7 +1,11 @@
-"""Translates errors to the codes and statuses of AWS Secrets Manager. Pure."""
+"""Translates errors to the codes, statuses and messages of AWS Secrets Manager. Pure.
+
+Programs such as Terraform's provider match AWS's messages, so a message begins with AWS's sentence where that is known.
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from holdfast.gateways.aws.responses import AwsResponse
@@ -24,12 +28,14 @@ _CODE = "aws_code"
 
 INVALID_PARAMETER = "InvalidParameterException"
 INVALID_REQUEST = "InvalidRequestException"
+NOT_FOUND = "ResourceNotFoundException"
+VALIDATION = "ValidationException"
 
 _CODES: Mapping[type[HoldfastError], tuple[int, str]] = {
     Unauthenticated: (400, "UnrecognizedClientException"),
     PermissionDenied: (400, "AccessDeniedException"),
     InvalidArgument: (400, INVALID_PARAMETER),
-    NotFound: (400, "ResourceNotFoundException"),
+    NotFound: (400, NOT_FOUND),
     AlreadyExists: (400, "ResourceExistsException"),
     NamespaceLocked: (503, "ServiceUnavailableException"),
     FailedPrecondition: (400, INVALID_REQUEST),
@@ -49,6 +55,8 @@ _BY_KIND = {
     "no_rotator": INVALID_REQUEST,
     "malformed_policy": "MalformedPolicyDocumentException",
     "public_policy": "PublicPolicyException",
+    "encrypt_failed": "EncryptionFailure",
+    "decrypt_failed": "DecryptionFailure",
 }
 """Maps the specific KV errors that need their own AWS error code, instead of their exception class's, to that code."""
 
@@ -62,23 +70,61 @@ SCHEDULED = (
 """Terraform's provider and scripts recognize a deleted secret by the first sentence of these AWS messages."""
 
 
+NO_SECRET = "Secrets Manager can't find the specified secret."  # noqa: S105
+
+_SENTENCES = {
+    "AccessDeniedException": "User is not authorized to perform: secretsmanager:{operation}.",
+    "DecryptionFailure": "Secrets Manager can't decrypt the protected secret text using the provided KMS key.",
+    "EncryptionFailure": "Secrets Manager can't encrypt the protected secret text using the provided KMS key.",
+    "ThrottlingException": "Rate exceeded.",
+    "UnrecognizedClientException": "The security token included in the request is invalid.",
+    NOT_FOUND: NO_SECRET,
+    "version_exists": "You can't use ClientRequestToken because that value is already in use for a version of secret.",
+    "versions_differ": "You provided a VersionStage that is not associated to the provided VersionId.",
+}
+"""AWS's sentence for an error, by the error's `kind` or else by its AWS code."""
+
+_MEMBERS = {
+    "after_days": "AutomaticallyAfterDays",
+    "block_public": "BlockPublicPolicy",
+    "exclude_characters": "ExcludeCharacters",
+    "move_to": "MoveToVersionId",
+    "remove_from": "RemoveFromVersionId",
+    "require_each_included_type": "RequireEachIncludedType",
+    "version_id": "VersionId",
+    "window_hours": "Duration",
+}
+"""AWS's names for the KV parameters that the engine's messages mention."""
+
+_PARAMETER = re.compile(rf"\b({'|'.join(_MEMBERS)})\b")
+
+
 def code_of(error: HoldfastError) -> str:
     """Return the AWS code of an error."""
     return error.details.get(_CODE) or _BY_KIND.get(error.details.get("kind", "")) or _status_and_code(error)[1]
 
 
-def message_of(error: HoldfastError) -> str:
-    """Return the message of an error for AWS clients."""
-    return MARKED if error.details.get("kind") == DELETED else error.message
+def message_of(error: HoldfastError, operation: str = "") -> str:
+    """Return the message of an error for AWS clients. operation: the AWS operation that failed."""
+    kind = error.details.get("kind", "")
+    if kind == DELETED:
+        return MARKED
+    if isinstance(error, NotFound) and not error.details:  # with details, the mount or the namespace is missing
+        return NO_SECRET
+    message = error.message if _CODE in error.details else _PARAMETER.sub(lambda name: _MEMBERS[name[0]], error.message)
+    sentence = _SENTENCES.get(kind) or _SENTENCES.get(code_of(error))
+    if sentence is None or message.startswith(sentence.removesuffix(".")):
+        return message
+    return f"{sentence.format(operation=operation)} Cause: {message}"
 
 
-def error_response(error: HoldfastError) -> AwsResponse:
-    """Return the response for an error."""
+def error_response(error: HoldfastError, operation: str = "") -> AwsResponse:
+    """Return the response for an error. operation: the AWS operation that failed."""
     status = 400 if _CODE in error.details else _status_and_code(error)[0]
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
     code = code_of(error)
     # Some clients read "message" and others "Message".
-    message = message_of(error)
+    message = message_of(error, operation)
     body = {"__type": code, "message": message, "Message": message}
     return AwsResponse(body, status, ((b"x-amzn-errortype", code.encode()), *retry))
 

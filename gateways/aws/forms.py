@@ -7,6 +7,7 @@ from typing import Annotated
 import msgspec
 
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
+from holdfast.gateways.aws.validation import too_long
 
 VALUE_BYTES_MAX = 65_536
 
@@ -54,14 +55,24 @@ class Value(Form, frozen=True, kw_only=True):
     def has_value(self) -> bool:
         """Whether the request has a value. Raises InvalidArgument if it has both kinds."""
         if self.secret_string is not None and self.secret_binary is not None:
-            raise aws_error(INVALID_PARAMETER, "send either SecretString or SecretBinary, not both")
+            raise aws_error(
+                INVALID_PARAMETER,
+                "You can't specify both a binary secret value and a string secret value in the same secret.",
+            )
         return self.secret_string is not None or self.secret_binary is not None
 
     def checked(self) -> None:
         """Raise InvalidArgument if the value is too large."""
         size = len(self.secret_binary or (self.secret_string or "").encode())
         if size > VALUE_BYTES_MAX:
-            raise aws_error(INVALID_PARAMETER, f"the value has {size} bytes: at most {VALUE_BYTES_MAX} are allowed")
+            raise too_long("secretBinary" if self.secret_binary else "secretString", VALUE_BYTES_MAX)
+
+
+def reject_unsupported(**members: object) -> None:
+    """Raise InvalidArgument if one of these request members, named as in AWS, has a value."""
+    for name, value in members.items():
+        if value:
+            raise aws_error(INVALID_PARAMETER, f"{name} is not supported: omit it")
 
 
 def tags_of(tags: tuple[Tag, ...]) -> dict[str, str]:

@@ -23,7 +23,7 @@ from holdfast.core.tokens.access_keys import Signer
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.aws import lists, passwords, policies, replication, rotation, secrets
 from holdfast.gateways.aws.account import Account, Handle
-from holdfast.gateways.aws.errors import aws_error, error_response
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error, error_response
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.aws.responses import AwsResponse
 from holdfast.gateways.aws.signature import Signature, parse_signature
@@ -78,6 +78,9 @@ _OPERATIONS: Mapping[str, Callable[[Account], Awaitable[dict[str, Any]]]] = {
     "ValidateResourcePolicy": policies.validate,
 }
 _ENTRIES = {name: Entry(name=f"AWS/{name}") for name in _OPERATIONS}
+_REPLICA_OPERATIONS = ("BatchGet", "Describe", "Get", "List", "Stop", "Validate")
+"""The prefixes of the operations that a replica region serves."""
+
 _UNKNOWN = Entry(name="AWS/unknown")
 
 
@@ -85,6 +88,7 @@ class AwsGateway:
     """The ASGI application for requests with the header `TARGET`.
 
     handle: `Core.handle`. signer: looks up the credentials of an access key id or a session token. now: the wall clock.
+    is_secondary: returns whether this cluster is a replication secondary. `AwsConfig.replicas_only` requires it.
     """
 
     def __init__(
@@ -94,7 +98,11 @@ class AwsGateway:
         signer: Callable[[str, str], Awaitable[Signer | None]],
         places: AwsConfig,
         now: Callable[[], datetime],
+        is_secondary: Callable[[], bool] | None = None,
     ) -> None:
+        if places.replicas_only and is_secondary is None:
+            raise ValueError("aws.replicas_only needs the cluster's replication role: pass is_secondary")
+        self._is_secondary = is_secondary if places.replicas_only else None
         self._interceptor = interceptor
         self._handle = Elections(AccessTracker(handle)).serve
         self._bodies = BodyParser(handle)
@@ -125,7 +133,7 @@ class AwsGateway:
             encoded = dumps(response.body).encode()
             self._interceptor.outflow.check(len(encoded))
         except HoldfastError as error:
-            response = error_response(error)
+            response = error_response(error, _operation(scope) if _operation(scope) in _OPERATIONS else "")
             encoded = dumps(response.body).encode()
         headers = [
             (b"content-type", b"application/x-amz-json-1.1"),
@@ -151,8 +159,15 @@ class AwsGateway:
                 raise aws_error("UnrecognizedClientException", "the access key does not exist or was revoked")
             if not said.is_signed_with(signer.secret):
                 raise aws_error(
-                    "InvalidSignatureException", "the signature does not match: check the secret access key"
+                    "InvalidSignatureException",
+                    "The request signature we calculated does not match the signature you provided. Check the secret"
+                    " access key.",
                 )
+        if self._places.replicas_only and said.scope[1] != self._places.region:
+            raise aws_error(
+                "InvalidSignatureException",
+                f"Credential should be scoped to a valid region. This endpoint serves {self._places.region}.",
+            )
         call = msgspec.structs.replace(call, token=signer.token, namespace=signer.namespace)
         if is_large(body):  # a session token is its own signing secret, so the signature does not show that it is valid
             await self._bodies.authenticate(call, Operation.UPDATE, f"{self._places.secrets}/config")
@@ -162,7 +177,13 @@ class AwsGateway:
             raise aws_error(
                 "UnknownOperationException", "the operation is not supported: see docs/reference/aws-secrets-manager.md"
             )
-        return AwsResponse(await serve(Account(self._handle, call, self._places, body, now)))
+        is_replica = self._is_secondary is not None and self._is_secondary()
+        if is_replica and not _operation(scope).startswith(_REPLICA_OPERATIONS):
+            raise aws_error(
+                INVALID_PARAMETER,
+                "Operation not permitted on a replica secret. Call must be made in primary secret's region.",
+            )
+        return AwsResponse(await serve(Account(self._handle, call, self._places, body, now, is_replica=is_replica)))
 
     async def _renew(self, key_id: str, signer: Signer, call: Call) -> None:
         """Renew the periodic token behind an access key that is in use, because AWS clients never renew tokens.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
@@ -32,7 +33,8 @@ class Filter(Form, frozen=True, kw_only=True):
 
     key: Literal["description", "name", "tag-key", "tag-value", "primary-region", "owning-service", "all"]
     values: Annotated[
-        tuple[Annotated[str, msgspec.Meta(max_length=512)], ...], msgspec.Meta(min_length=1, max_length=10)
+        tuple[Annotated[str, msgspec.Meta(max_length=512, pattern="^[a-zA-Z0-9 :_@/+=.!-]*$")], ...],
+        msgspec.Meta(min_length=1, max_length=10),
     ]
 
 
@@ -44,20 +46,29 @@ class _List(Form, frozen=True, kw_only=True):
     max_results: PageSize = 100
     next_token: NextToken | None = None
     filters: Filters = ()
-    sort_order: Literal["asc", "desc"] = "desc"
+    sort_order: Literal["asc", "desc"] = "asc"
     sort_by: Literal["created-date", "last-accessed-date", "last-changed-date", "name"] = "created-date"
 
 
 class _Batch(Form, frozen=True, kw_only=True):
     secret_id_list: Annotated[tuple[SecretId, ...], msgspec.Meta(min_length=1, max_length=BATCH_MAX)] | None = None
     filters: Filters = ()
-    max_results: Annotated[int, msgspec.Meta(ge=1, le=BATCH_MAX)] = BATCH_MAX
+    max_results: Annotated[int, msgspec.Meta(ge=1, le=BATCH_MAX)] | None = None
     next_token: NextToken | None = None
 
 
 async def list_secrets(account: Account) -> dict[str, Any]:
     """Serve ListSecrets: return one page of the secrets that match the filters."""
-    params = account.members(_List)
+    page, more = await _select_page(account, account.members(_List))
+    shown = [
+        entry(account, secret["name"], secret) | without_none(SecretVersionsToStages=stages_by_version(secret) or None)
+        for secret in page
+    ]
+    return {"SecretList": shown} | without_none(NextToken=encode_page_token(more) if more else None)
+
+
+async def _select_page(account: Account, params: _List) -> tuple[list[dict[str, Any]], str]:
+    """Return the metadata of the secrets on the requested page, and the next page's cursor."""
     after, limit = page_after(params.next_token), params.max_results
     deleted = None if params.include_planned_deletion else False
     known = None if after.startswith(_AS_STORED) else await _fetch_order(account, params, deleted=deleted)
@@ -71,23 +82,25 @@ async def list_secrets(account: Account) -> dict[str, Any]:
     else:
         page, last = await _page(account, params.filters, after.removeprefix(_AS_STORED), limit, deleted=deleted)
         more = last and _AS_STORED + last
-    shown = [
-        entry(account, secret["name"], secret) | without_none(SecretVersionsToStages=stages_by_version(secret) or None)
-        for secret in page
-    ]
-    return {"SecretList": shown} | without_none(NextToken=encode_page_token(more) if more else None)
+    return page, more
 
 
 async def batch_get(account: Account) -> dict[str, Any]:
     """Serve BatchGetSecretValue: return the values of several secrets."""
     params = account.members(_Batch)
     if bool(params.filters) == (params.secret_id_list is not None):
-        raise aws_error(INVALID_PARAMETER, "send either SecretIdList or Filters, not both")
+        raise aws_error(INVALID_PARAMETER, "Either 'SecretIdList' or 'Filters' must be provided, but not both.")
+    if params.max_results is not None and not params.filters:
+        raise aws_error(
+            INVALID_PARAMETER,
+            "'Filters' not specified. 'Filters' must also be specified when 'MaxResults' is provided.",
+        )
     more = ""
     if params.secret_id_list is None:
-        page, more = await _page(
-            account, params.filters, page_after(params.next_token), params.max_results, deleted=False
+        listing = _List(
+            filters=params.filters, max_results=params.max_results or BATCH_MAX, next_token=params.next_token
         )
+        page, more = await _select_page(account, listing)
         ids = [name_of(secret["name"]) for secret in page]
     else:
         ids = list(params.secret_id_list)
@@ -98,7 +111,8 @@ async def batch_get(account: Account) -> dict[str, Any]:
         except (Fatal, Unavailable, Overloaded, OutcomeUnknown):
             raise
         except HoldfastError as error:
-            errors.append({"SecretId": secret_id, "ErrorCode": code_of(error), "Message": message_of(error)})
+            message = message_of(error, "GetSecretValue")
+            errors.append({"SecretId": secret_id, "ErrorCode": code_of(error), "Message": message})
     return {"SecretValues": values, "Errors": errors} | without_none(
         NextToken=encode_page_token(more) if more else None
     )
@@ -175,7 +189,7 @@ async def _sorted_page(
         last = sort_key, name_of(path)
         order = [item for item in order if (item[:2] < last if params.sort_order == "desc" else item[:2] > last)]
     # With a filter on details, one further match must show that another page follows.
-    needs_details = any(filter_.key != "name" for filter_ in params.filters)
+    needs_details = account.is_replica or any(filter_.key != "name" for filter_ in params.filters)
     limit, step = params.max_results, _FETCH_SIZE if needs_details else params.max_results
     matches: list[dict[str, Any]] = []
     end = 0
@@ -190,7 +204,9 @@ async def _sorted_page(
 
 
 def _matches_all(secret: dict[str, Any], account: Account, filters: Filters) -> bool:
-    return all(_matches(filter_, _attributes(secret, account, filter_.key)) for filter_ in filters)
+    return account.serves(secret) and all(
+        _matches(filter_, _attributes(secret, account, filter_.key)) for filter_ in filters
+    )
 
 
 def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]:
@@ -199,9 +215,10 @@ def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]
         "description": [secret["description"]],
         "tag-key": list(secret["tags"]),
         "tag-value": list(secret["tags"].values()),
-        "primary-region": [account.places.region],
         "owning-service": [],
     }
+    if key == "primary-region":
+        return [] if account.is_replica else [account.places.region]
     return known[key] if key != "all" else [text for texts in known.values() for text in texts]
 
 
@@ -210,15 +227,35 @@ def _matches(wanted: Filter, texts: list[str]) -> bool:
     refused_values = [value[1:] for value in wanted.values if value.startswith("!")]
     values = [value for value in wanted.values if not value.startswith("!")]
 
+    words = _words_of(texts) if wanted.key in ("all", "description") else None
+
     def fits(value: str) -> bool:
-        if wanted.key == "all":
-            words = [word.lower() for text in texts for word in _WORD.findall(text)]
-            return all(any(word.startswith(part.lower()) for word in words) for part in _WORD.findall(value))
-        if wanted.key == "description":
-            return any(text.lower().startswith(value.lower()) for text in texts)
+        if words is not None:
+            return _has_words(words, value)
         return any(text.startswith(value) for text in texts)
 
     return (not values or any(map(fits, values))) and not any(map(fits, refused_values))
 
 
-_WORD = re.compile(r"[^\s/_+=.@:-]+")
+_WORD = re.compile(r"[^\W_]+")
+_CAPITALIZED_PART = re.compile(r"[A-Z]+(?![a-z])[^A-Z]*|[A-Z]?[^A-Z]+")
+"""A part of a word that ends before a capital letter: `PaymentAPIKey2` consists of `Payment`, `API` and `Key2`."""
+
+
+def _words_of(texts: list[str]) -> list[str]:
+    """Return the sorted lowercase words of strings. Punctuation and spaces end a word; a capital begins a word."""
+    words = _WORD.findall(" ".join(texts))
+    return sorted({part.lower() for word in words for part in (word, *_CAPITALIZED_PART.findall(word))})
+
+
+def _has_words(words: list[str], search: str) -> bool:
+    """Return whether each word of `search`, in any letter case, is the beginning of one of the sorted `words`."""
+
+    def occurs(prefix: str) -> bool:
+        index = bisect_left(words, prefix.lower())
+        return index < len(words) and words[index].startswith(prefix.lower())
+
+    searched = _WORD.findall(search)
+    return bool(searched) and all(
+        occurs(word) or all(map(occurs, _CAPITALIZED_PART.findall(word))) for word in searched
+    )

@@ -11,7 +11,7 @@ import re
 import msgspec
 
 from holdfast.engines.kv.versions import SUFFIX_CHARS, arn_suffix
-from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
+from holdfast.gateways.aws.errors import INVALID_PARAMETER, NOT_FOUND, aws_error
 
 _NAME = re.compile(r"[A-Za-z0-9/_+=.@-]{1,512}")
 _REGION = re.compile(r"([a-z]+-)+[0-9]+")
@@ -23,12 +23,15 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """The `aws` section of node.yaml.
 
     secrets: the KV mount. keys: the transit mount that `KmsKeyId` refers to. region, account: used in ARNs.
+    replicas_only: a secondary cluster serves only the secrets that are replicated to its region, and every cluster
+        rejects requests that are signed for another region.
     """
 
     secrets: str = "secret"
     keys: str = "transit"
     region: str = "us-west-2"
     account: str = "000000000000"
+    replicas_only: bool = False
 
     def __post_init__(self) -> None:
         if not _REGION.fullmatch(self.region):
@@ -49,11 +52,15 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         """Return the KMS ARN of a transit key."""
         return f"arn:aws:kms:{self.region}:{self.account}:key/{key.rpartition('/')[2]}"
 
+    def key_id(self, key: str, given: str) -> str:
+        """Return the `KmsKeyId` of a secret with a transit key: as the client gave it, or else the key's ARN."""
+        return given if self.key_of(given) == key else self.key_arn(key)
+
     def name_in(self, arn: str) -> str:
         """Return the last part of an ARN of this region and account: the name, usually with a suffix."""
         if not arn.startswith(self._arns):
             raise aws_error(
-                "ResourceNotFoundException",
+                NOT_FOUND,
                 f"the ARN belongs to another service, region or account: this cluster's ARNs begin with {self._arns}",
             )
         return arn.removeprefix(self._arns)
@@ -72,7 +79,9 @@ def without_suffix(name: str) -> tuple[str, str]:
 def check_name(name: str) -> str:
     """Validate the name of a new secret, and return it."""
     if not _NAME.fullmatch(name):
-        raise aws_error(INVALID_PARAMETER, "Name must have 1 to 512 letters, digits and characters from /_+=.@-")
+        raise aws_error(
+            INVALID_PARAMETER, "Invalid name. Name must have 1 to 512 letters, digits and characters from /_+=.@-"
+        )
     return name
 
 

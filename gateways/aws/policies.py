@@ -9,7 +9,7 @@ import msgspec
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
-from holdfast.gateways.aws.forms import ById, Form, SecretId
+from holdfast.gateways.aws.forms import ById, Form, NextToken, PageSize, SecretId
 from holdfast.gateways.aws.responses import without_none
 
 DEFAULT = "default"
@@ -25,6 +25,11 @@ class _Named(ById, frozen=True, kw_only=True):
 class _Put(_Named, frozen=True, kw_only=True):
     resource_policy: Policy
     block_public_policy: bool = False
+
+
+class _List(_Named, frozen=True, kw_only=True):
+    max_results: PageSize = 100
+    next_token: NextToken | None = None
 
 
 class _Validate(Form, frozen=True, kw_only=True):
@@ -57,7 +62,7 @@ async def delete(account: Account) -> dict[str, Any]:
 
 async def list_names(account: Account) -> dict[str, Any]:
     """Serve ListResourcePolicies: list the name of a secret's resource policy, if it has one."""
-    path, _ = await _resolve(account, account.members(_Named))
+    path, _ = await _resolve(account, account.members(_List))
     response = await account.send(Operation.READ, f"resource-policy/{path}")
     return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if response["policy"] else []}
 

@@ -77,7 +77,9 @@ def regions_of(account: Account, replicas: tuple[Replica, ...]) -> list[str]:
     """Return the names of the regions. Raises InvalidArgument if they include this region."""
     names = [one.region for one in replicas]
     if account.places.region in names:
-        raise aws_error("InvalidParameterException", "a secret cannot be replicated to its own region")
+        raise aws_error(
+            "InvalidParameterException", "Invalid replica region. A secret cannot be replicated to its own region."
+        )
     return names
 
 
@@ -91,7 +93,7 @@ async def _changed(account: Account, path: str, regions: list[str]) -> dict[str,
 async def statuses(account: Account, secret: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the secret's replication status in each region."""
     regions = [one for one in secret["replicas"] if one != account.places.region]  # this region may have been a replica
-    if not regions:
+    if not regions or account.is_replica:
         return []
     known = {one["node_id"]: one for kind in await _replication_status(account) for one in kind.get("secondaries", ())}
     sent_to = (await account.read_root_path(f"{RECIPIENTS_PATH}/{account.mount}"))["keys"] if known else ()

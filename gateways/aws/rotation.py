@@ -9,7 +9,7 @@ import msgspec
 from holdfast.core.request import Operation
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error
-from holdfast.gateways.aws.forms import ById, Form, VersionId
+from holdfast.gateways.aws.forms import ById, Form, VersionId, reject_unsupported
 from holdfast.gateways.aws.responses import unix_time, without_none
 
 
@@ -26,11 +26,17 @@ class _Rotate(ById, frozen=True, kw_only=True):
     )
     rotation_rules: _Rules = _Rules()
     rotate_immediately: bool = True
+    external_secret_rotation_metadata: Any = None
+    external_secret_rotation_role_arn: Any = None
 
 
 async def rotate(account: Account) -> dict[str, Any]:
     """Serve RotateSecret: configure a secret's rotation and, unless the request defers it, start one."""
     params = account.members(_Rotate)
+    reject_unsupported(
+        ExternalSecretRotationMetadata=params.external_secret_rotation_metadata,
+        ExternalSecretRotationRoleArn=params.external_secret_rotation_role_arn,
+    )
     path, secret = await account.found(params.secret_id, account.described)
     rules, shown = params.rotation_rules, account.identity_fields(path, secret)
     if rules.automatically_after_days and rules.schedule_expression:

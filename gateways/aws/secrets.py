@@ -8,8 +8,18 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.core.request import Operation
+from holdfast.engines.kv.details import VERSION
+from holdfast.engines.kv.stages import CURRENT
 from holdfast.gateways.aws.account import Account
-from holdfast.gateways.aws.errors import DELETED, INVALID_PARAMETER, INVALID_REQUEST, SCHEDULED, aws_error
+from holdfast.gateways.aws.errors import (
+    DELETED,
+    INVALID_PARAMETER,
+    INVALID_REQUEST,
+    NO_SECRET,
+    NOT_FOUND,
+    SCHEDULED,
+    aws_error,
+)
 from holdfast.gateways.aws.forms import (
     TAGS_MAX,
     ById,
@@ -23,6 +33,7 @@ from holdfast.gateways.aws.forms import (
     TagKey,
     Value,
     VersionId,
+    reject_unsupported,
     tags_of,
 )
 from holdfast.gateways.aws.names import check_name, path_of
@@ -31,7 +42,7 @@ from holdfast.gateways.aws.responses import unix_time, without_none
 from holdfast.gateways.aws.rotation import rotation_of
 from holdfast.gateways.common.accesses import ACCESSED
 from holdfast.gateways.common.validation import decode_page_token, encode_page_token
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 VERSIONS_KEPT = 100
 """The `max_versions` of a secret that is created through this API."""
@@ -40,11 +51,13 @@ DAY_S = 86_400
 
 
 class _Create(Value, frozen=True, kw_only=True):
-    name: str
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=512)]
     description: Description | None = None
     tags: Annotated[tuple[Tag, ...], msgspec.Meta(max_length=TAGS_MAX)] = ()
     add_replica_regions: Replicas | None = None
     kms_key_id: KeyId | None = None
+    type: str | None = None
+    cross_account_primary_arn: str | None = msgspec.field(default=None, name="CrossAccountPrimaryARN")
 
 
 class _Get(ById, frozen=True, kw_only=True):
@@ -55,12 +68,14 @@ class _Get(ById, frozen=True, kw_only=True):
 class _Put(Value, frozen=True, kw_only=True):
     secret_id: SecretId
     version_stages: Annotated[tuple[Stage, ...], msgspec.Meta(min_length=1, max_length=20)] | None = None
+    rotation_token: Annotated[str, msgspec.Meta(min_length=36, max_length=256)] | None = None
 
 
 class _Update(Value, frozen=True, kw_only=True):
     secret_id: SecretId
     description: Description | None = None
     kms_key_id: KeyId | None = None
+    type: str | None = None
 
 
 class _Delete(ById, frozen=True, kw_only=True):
@@ -91,21 +106,21 @@ class _UntagResource(ById, frozen=True, kw_only=True):
 async def create(account: Account) -> dict[str, Any]:
     """Serve CreateSecret: create a secret, with a first version if the request has a value."""
     params = account.members(_Create)
+    reject_unsupported(Type=params.type, CrossAccountPrimaryARN=params.cross_account_primary_arn)
     path, tags = path_of(check_name(params.name)), tags_of(params.tags)
     regions = regions_of(account, params.add_replica_regions or ())
     settings = {
         "max_versions": VERSIONS_KEPT,
         "description": params.description,
         "replicas": regions or None,
-        "key": account.places.key_of(params.kms_key_id) if params.kms_key_id else None,
+        **_key_settings(account, params.kms_key_id or None),
     }
     try:
-        if params.has_value:
-            response = await _write(account, path, params, settings=settings, tags=tags, options={"exists": False})
-            del response["VersionStages"]
-        else:
-            fields = {**settings, "tags": tags or None, "exists": False, "details": True}
-            response = account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
+        response = await _configure(account, path, params, settings, tags, exists=False)
+    except AlreadyExists as error:
+        if error.details:  # the request token is in use
+            raise
+        raise AlreadyExists(f"The operation failed because the secret {params.name} already exists.") from None
     except FailedPrecondition as error:
         if error.details.get("kind") != DELETED:
             raise
@@ -127,7 +142,14 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
     async def read(path: str) -> dict[str, Any]:
         return await account.send(Operation.READ, f"data/{path}", {"details": True, ACCESSED: True, **version})
 
-    path, secret = await account.found(secret_id, read)
+    try:
+        path, secret = await account.found(secret_id, read)
+    except NotFound as error:
+        if error.field != VERSION:
+            raise
+        version_id, stage = version.get("version_id"), version.get("stage") or CURRENT
+        selector = f"VersionId: {version_id}" if version_id else f"staging label: {stage}"
+        raise aws_error(NOT_FOUND, f"{NO_SECRET.removesuffix('.')} value for {selector}") from None
     metadata = secret["metadata"]
     return {
         **account.identity_fields(path, secret["secret"]),
@@ -142,24 +164,48 @@ async def put_value(account: Account) -> dict[str, Any]:
     """Serve PutSecretValue: write a new version of a secret."""
     params = account.members(_Put)
     if not params.has_value:
-        raise aws_error(INVALID_REQUEST, "SecretString or SecretBinary is required")
+        raise aws_error(INVALID_REQUEST, "You must provide either SecretString or SecretBinary.")
     path = await account.path(params.secret_id)
-    return await _write(account, path, params, stages=params.version_stages, options={"exists": True})
+    response = await _write(account, path, params, stages=params.version_stages, options={"exists": True})
+    given = {stage: index for index, stage in enumerate(params.version_stages or ())}
+    return response | {
+        "VersionStages": sorted(response["VersionStages"], key=lambda stage: given.get(stage, len(given)))
+    }
 
 
 async def update(account: Account) -> dict[str, Any]:
     """Serve UpdateSecret: change a secret's settings or value."""
     params = account.members(_Update)
+    reject_unsupported(Type=params.type)
     path = await account.path(params.secret_id)
-    settings = {"description": params.description}
-    if params.kms_key_id is not None:
-        settings["key"] = account.places.key_of(params.kms_key_id)
-    if params.has_value:
-        response = await _write(account, path, params, settings=settings, options={"exists": True})
-        del response["VersionStages"]
-        return response
-    fields = {**settings, "exists": True, "details": True}
-    return account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
+    settings = {"description": params.description, **_key_settings(account, params.kms_key_id)}
+    return await _configure(account, path, params, settings, None, exists=True)
+
+
+def _key_settings(account: Account, kms_key_id: str | None) -> dict[str, str]:
+    """Return the settings for a `KmsKeyId`: the transit key and, unless it is the key's ARN, the id as given."""
+    if kms_key_id is None:
+        return {}
+    key = account.places.key_of(kms_key_id)
+    return {"key": key, "key_id": kms_key_id} if key and kms_key_id != account.places.key_arn(key) else {"key": key}
+
+
+async def _configure(
+    account: Account, path: str, value: Value, settings: dict[str, Any], tags: dict[str, str] | None, *, exists: bool
+) -> dict[str, Any]:
+    """Write a secret's settings and tags and, if the request has a value, a version."""
+    try:
+        if value.has_value:
+            response = await _write(account, path, value, settings=settings, tags=tags, options={"exists": exists})
+            del response["VersionStages"]
+            return response
+        fields = {**settings, "tags": tags or None, "exists": exists, "details": True}
+        return account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
+    except InvalidArgument as error:
+        # During a rolling upgrade, a leader of 0.2.0 or earlier rejects `key_id` as an undeclared parameter.
+        if not settings.get("key_id") or error.field not in ("data", "settings"):
+            raise
+    return await _configure(account, path, value, settings | {"key_id": None}, tags, exists=exists)
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:
@@ -198,7 +244,7 @@ def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]
     """Return the fields that DescribeSecret and ListSecrets share."""
     return {**account.identity_fields(path, secret), **rotation_of(secret["rotation"])} | without_none(
         Description=secret["description"] or None,
-        KmsKeyId=account.places.key_arn(secret["key"]) if secret["key"] else None,
+        KmsKeyId=account.places.key_id(secret["key"], secret.get("key_id", "")) if secret["key"] else None,
         LastChangedDate=unix_time(secret["changed_time"]),
         DeletedDate=unix_time(secret["deleted_time"]),
         LastAccessedDate=unix_time(secret["accessed"] and f"{secret['accessed']}T00:00:00Z"),
@@ -210,7 +256,7 @@ def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]
 def stages_by_version(secret: dict[str, Any]) -> dict[str, list[str]]:
     """Return the stage labels of each version that has any."""
     by_version: dict[str, list[str]] = {}
-    for label, version_id in sorted(secret["stages"].items()):
+    for label, version_id in secret["stages"].items():
         by_version.setdefault(version_id, []).append(label)
     return by_version
 
@@ -220,27 +266,32 @@ async def delete(account: Account) -> dict[str, Any]:
     params = account.members(_Delete)
     days, force = params.recovery_window_in_days, params.force_delete_without_recovery
     if force and days is not None:
-        raise aws_error(INVALID_PARAMETER, "send either RecoveryWindowInDays or ForceDeleteWithoutRecovery, not both")
+        raise aws_error(
+            INVALID_PARAMETER, "You can't use ForceDeleteWithoutRecovery in conjunction with RecoveryWindowInDays."
+        )
     if days is not None and not 7 <= days <= 30:
-        raise aws_error(INVALID_PARAMETER, "RecoveryWindowInDays must be 7 to 30")
+        raise aws_error(INVALID_PARAMETER, "The RecoveryWindowInDays value must be between 7 and 30 days (inclusive).")
     if force:
         return await _purge(account, params.secret_id)
     path, secret = await account.found(params.secret_id, account.described)
-    _check_unreplicated(secret)
+    _check_unreplicated(params.secret_id, secret)
     deleted = await account.send(Operation.DELETE, f"metadata/{path}", {"recovery_window": (days or 30) * DAY_S})
     return {**account.identity_fields(path, secret), "DeletionDate": unix_time(deleted["purge_time"])}
 
 
-def _check_unreplicated(secret: dict[str, Any]) -> None:
+def _check_unreplicated(secret_id: str, secret: dict[str, Any]) -> None:
     if secret["replicas"]:
-        raise aws_error(INVALID_REQUEST, "the secret has replicas: remove their regions from replication first")
+        raise aws_error(
+            INVALID_PARAMETER,
+            f"You can't delete secret {secret_id} that still has replica regions [{','.join(secret['replicas'])}]",
+        )
 
 
 async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
     """Permanently delete a secret. A missing secret is not an error."""
     try:
         path, secret = await account.found(secret_id, account.described)
-        _check_unreplicated(secret)
+        _check_unreplicated(secret_id, secret)
         await account.send(Operation.UPDATE, f"purge/{path}")
     except NotFound as error:
         if error.details or secret_id.startswith("arn:"):

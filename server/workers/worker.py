@@ -19,7 +19,7 @@ import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
-from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
+from holdfast.gateways.aws.gateway import TARGET, AwsGateway, token_of_access_key
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
@@ -138,7 +138,7 @@ class Worker:
                 interceptor, core.handle, cast("SnapshotStreams", None), lambda: self._hints.leader_address
             ),
             azure=AzureGateway(interceptor, core.handle, config.azure),
-            aws=AwsGateway(interceptor, core.handle, core.signer, config.aws, now=runtime.now),
+            aws=AwsGateway(interceptor, core.handle, core.signer, config.aws, runtime.now, is_secondary=lambda: True),
         )
         signing_token = partial(token_of_access_key, core.signer, runtime.now)
         return LoadShedder(
@@ -155,6 +155,8 @@ class Worker:
         """Relay Vault's `sys/` paths and the gRPC methods that this worker lacks, and serve all other calls."""
         path: str = scope["path"]
         relayed = path.startswith(("/v1/sys/", "/holdfast.v1.", "/grpc.")) and path not in self._methods
+        if self._assignment.config.aws.replicas_only:  # only the main process knows the cluster's replication role
+            relayed = relayed or any(name == TARGET for name, _ in scope["headers"])
         await (self._relay if relayed else self._local)(scope, receive, send)
 
     async def serve(self) -> None:

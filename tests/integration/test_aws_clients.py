@@ -116,15 +116,15 @@ def test_lists_are_filtered_in_order_and_in_pages(aws: Any) -> None:
         pages = aws.get_paginator("list_secrets").paginate(Filters=given, PaginationConfig={"PageSize": 2}, **more)
         return [one["Name"][-1] for page in pages for one in page["SecretList"]]
 
-    assert names() == ["4", "3", "2", "1", "0"]
+    assert names() == ["0", "1", "2", "3", "4"]
     assert names(SortOrder="asc", SortBy="name") == ["0", "1", "2", "3", "4"]
     assert names(("tag-key", "first")) == ["0"]
     assert names(("tag-value", "!2"), SortOrder="asc") == ["0", "1", "3", "4"]
     assert names(("description", "the number 3")) == ["3"]
     assert names(("all", "NUMBER 4")) == ["4"]
     aws.delete_secret(SecretId="/list/4")
-    assert names(IncludePlannedDeletion=True)[0] == "4"
-    assert names()[0] == "3"
+    assert names(IncludePlannedDeletion=True)[-1] == "4"
+    assert names()[-1] == "3"
 
     batch = aws.batch_get_secret_value(SecretIdList=["/list/0", "/list/4", "nowhere"])
     assert [one["SecretString"] for one in batch["SecretValues"]] == ["0"]
@@ -169,7 +169,7 @@ def test_a_key_of_ones_own_encrypts_in_addition(account: AwsAccount, running: Ru
     allowed = 'path "transit/encrypt/shop" { capabilities = ["update"] }'
     aws = AwsAccount(running, POLICY + allowed, name="writer").client()
     aws.create_secret(Name="keyed", SecretString="a", KmsKeyId="alias/shop")
-    assert aws.describe_secret(SecretId="keyed")["KmsKeyId"].endswith(":key/shop")
+    assert aws.describe_secret(SecretId="keyed")["KmsKeyId"] == "alias/shop"
     assert code(aws.get_secret_value, SecretId="keyed") == "AccessDeniedException"
     with running.client() as client:
         assert client.kv.get("keyed").data == {"value": "a"}

@@ -68,7 +68,7 @@ def test_a_secret_reaches_another_region_and_stands_alone_there_when_that_was_pr
     with there.cluster.client(token=here.token) as client:
         promote(client, there.shares)
     assert aws.get_secret_value(SecretId="app")["SecretString"] == "b", "with the access key of the lost region"
-    assert code(aws.delete_secret, SecretId="app") == "InvalidRequestException"
+    assert code(aws.delete_secret, SecretId="app") == "InvalidParameterException"
     assert f":{OTHER}:" in aws.stop_replication_to_replica(SecretId="app")["ARN"]
     aws.remove_regions_from_replication(SecretId="app", RemoveReplicaRegions=["eu-west-1"])
     assert "ReplicationStatus" not in aws.describe_secret(SecretId="app")

@@ -29,17 +29,20 @@ class _Body:
 
 
 async def boto3_client(
-    node: CoreNode, places: AwsConfig | None = None, policy: str = "root"
+    node: CoreNode, places: AwsConfig | None = None, policy: str = "root", *, secondary: bool = False, region: str = ""
 ) -> Callable[..., Awaitable[dict[str, Any]]]:
-    """Calls operations by their names in boto3, with an access key that has the policy."""
+    """Calls operations by their names in boto3, with an access key that has the policy.
+
+    secondary: the cluster's replication role. region: the region to sign for; by default, the node's.
+    """
     made = await node.ask("update", "auth/token/access-key", {"policies": [policy]})
     interceptor = Interceptor(meter=Meter(), runtime=node.runtime)
     places = places or AwsConfig()
-    gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, places, node.runtime.now)
+    gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, places, node.runtime.now, lambda: secondary)
     loop = asyncio.get_running_loop()
-    client = boto3.session.Session(made["access_key_id"], made["secret_access_key"], region_name=places.region).client(
-        "secretsmanager", endpoint_url=_NOWHERE, config=Config(retries={"total_max_attempts": 1})
-    )
+    client = boto3.session.Session(
+        made["access_key_id"], made["secret_access_key"], region_name=region or places.region
+    ).client("secretsmanager", endpoint_url=_NOWHERE, config=Config(retries={"total_max_attempts": 1}))
 
     def send(request: AWSPreparedRequest, **_: Any) -> AWSResponse:
         status, headers, body = asyncio.run_coroutine_threadsafe(_answer(gateway, request), loop).result(30)

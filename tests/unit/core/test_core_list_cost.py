@@ -154,13 +154,13 @@ async def test_a_sorted_page_fetches_only_its_own_details(monkeypatch: pytest.Mo
         return response
 
     monkeypatch.setattr(node.core, "handle", recorded)
-    assert await aws_names(node, MaxResults=2) == [["f", "c"], ["a", "e"], ["b", "d"]]
-    assert detailed == list("fcaebd")
+    assert await aws_names(node, MaxResults=2) == [["d", "b"], ["e", "a"], ["c", "f"]]
+    assert detailed == list("dbeacf")
     for name in "fed":
         await node.ask("update", f"secret/metadata/{name}", {"tags": {"team": "x"}})
     tagged = [{"Key": "tag-key", "Values": ["team"]}]
-    assert await aws_names(node, MaxResults=2, Filters=tagged) == [["f", "e"], ["d"]]
-    assert await aws_names(node, MaxResults=3, Filters=tagged) == [["f", "e", "d"]]
+    assert await aws_names(node, MaxResults=2, Filters=tagged) == [["d", "e"], ["f"]]
+    assert await aws_names(node, MaxResults=3, Filters=tagged) == [["d", "e", "f"]]
 
 
 async def test_listing_by_name_shows_only_readable_secrets() -> None:

@@ -64,4 +64,4 @@ async def test_a_value_in_the_place_of_a_word_is_not_quoted() -> None:
     aws = await client()
     filters = [{"Key": "s3cr3t", "Values": ["a"]}]
     code, text = await refusal(aws, "list_secrets", Filters=filters)
-    assert (code, "$.Filters[0].Key" in text, "s3cr3t" in text) == ("InvalidParameterException", True, False)
+    assert (code, "filters.1.member.key" in text, "s3cr3t" in text) == ("ValidationException", True, False)

@@ -176,7 +176,7 @@ async def test_a_secret_is_made_with_all_that_aws_lets_one_say() -> None:
     assert "mount is not replicated" in described["ReplicationStatus"][0]["StatusMessage"]
     assert described["KmsKeyId"].endswith(":key/shop")
     assert described["Tags"] == [{"Key": "team", "Value": "web"}]
-    with pytest.raises(HoldfastError, match="remove their regions"):
+    with pytest.raises(HoldfastError, match="still has replica regions"):
         await ask(secrets.delete, SecretId="app")
     await ask(replication.remove, SecretId="app", RemoveReplicaRegions=["eu-west-1", "eu-west-2"])
     await ask(secrets.delete, SecretId="app")

@@ -154,7 +154,7 @@ async def test_aws_rejects_and_audits_an_invented_session_token_before_it_parses
 
 async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> None:
     node = await CoreNode().bootstrap()
-    assert "length <= 64" in (await _untag(node, node.token, 65))["message"]
+    assert "length less than or equal to 64" in (await _untag(node, node.token, 65))["message"]
     assert "more than 4096 JSON values" in (await _untag(node, node.token, 5000))["message"]
     azure = AzureGateway(_interceptor(), node.core.handle, AzureConfig())
     headers = {"host": "vault.example.com", "authorization": f"Bearer {node.token}"}
