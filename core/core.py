@@ -37,6 +37,7 @@ from holdfast.core.mounts.introspection import Introspection
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.stored_names import StoredNames
 from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces import canonical
@@ -177,6 +178,7 @@ class Core:
             *mfa_mounts(),
             *approval_mounts(),
             *documents.mounts(),
+            *StoredNames(engines, lambda *query: router.find(*query)).mounts(),
             *Diagnostics(lambda table, scope: router.mounted(table, scope)).mounts(),
             *system,
         ]

@@ -136,6 +136,7 @@ class AwsEngine:
         self._roles = Roles(ROLES, Role)
         self._root = RootKey(self._cloud, self._threads)
         self._static = StaticRoles(self._cloud, self._threads)
+        self.usage = self._static.usage
 
     def paths(self) -> Sequence[PathSpec]:
         role = self._roles.captures

@@ -207,6 +207,7 @@ class DatabaseEngine:
         self._connections = connections or Connections()
         self._root = RootPassword(self._connections)
         self._static = StaticRoles(self._connections)
+        self.usage = self._static.usage
 
     def paths(self) -> Sequence[PathSpec]:
         return (

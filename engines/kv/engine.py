@@ -20,10 +20,11 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
-from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
@@ -83,6 +84,7 @@ from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS, diagnose_policies
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.rotating import rotate_due
+from holdfast.engines.kv.rotation import Rotation
 from holdfast.engines.kv.rotation_paths import ROTATION_PATHS
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import UnversionedEngine
@@ -125,6 +127,16 @@ class KvEngine:
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report resource policies that a write would now reject."""
         return diagnose_policies(view)
+
+    def name_folders(self, pattern: str) -> Sequence[str]:
+        """Return the storage folder of the secrets, for case-insensitive lookups."""
+        return ("meta",) if pattern.endswith("{path...}") else ()
+
+    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:
+        """Count the secrets, and the rotations whose last step failed."""
+        yield Measure.SECRETS, await context.count("meta")
+        async for _, rotation in stored_records(view, "rotation", Rotation):
+            yield Measure.FAILING_ROTATIONS, rotation.tries > 0
 
     def check_options(self, options: Mapping[str, str]) -> None:
         """Raise InvalidArgument for unsupported mount options."""

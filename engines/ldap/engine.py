@@ -142,6 +142,7 @@ class LdapEngine:
         self._root = RootRotation(CONFIG, Config, self._set_root)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)
+        self.usage = self._static.usage
         self._libraries = Libraries(self._directory, self._threads)
 
     def paths(self) -> Sequence[PathSpec]:

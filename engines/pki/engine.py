@@ -35,8 +35,11 @@ from holdfast.engines.pki.acme import paths as acme
 from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issue_sign import ROLES
 from holdfast.engines.pki.managed import renewal
+from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
+from holdfast.engines.pki.managed.store import FOLDER
 from holdfast.engines.pki.name_validation import check_patterns
+from holdfast.engines.pki.usage import report_usage
 
 _DEFAULT = Text("The id or name of the new default issuer.")
 _CAPTURES = {
@@ -104,6 +107,7 @@ class PkiEngine:
         "tidy-cancel",
         "tidy-status",
     )
+    usage = staticmethod(report_usage)
     period_s = 30.0
     work_folders = ("",)
     revokes_in_view = True
@@ -134,6 +138,12 @@ class PkiEngine:
         async for name, stored in stored_records(view, "roles", role.Role):
             for finding in revalidate(f"roles/{name}", check_patterns, stored):
                 yield finding
+
+    def name_folders(self, pattern: str) -> Sequence[str]:
+        """Return the storage folder of a managed certificate or issuer name, for case-insensitive lookups."""
+        if pattern.startswith("managed/issuers/"):
+            return (ISSUERS,)
+        return (FOLDER,) if pattern.startswith("managed/") else ()
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""

@@ -44,13 +44,16 @@ _ATTRIBUTES = {
     "common_name": NameOID.COMMON_NAME,
     "serial_number": NameOID.SERIAL_NUMBER,
     "user_ids": USER_ID,
+    "domain_components": NameOID.DOMAIN_COMPONENT,
+    "email": NameOID.EMAIL_ADDRESS,
 }
 VAULT_ORDER, LEGACY_ORDER = "vault", "legacy"
 SUBJECT_ORDERS = {
     VAULT_ORDER: tuple(_ATTRIBUTES),
     LEGACY_ORDER: (
+        "domain_components",
         *("country", "organization", "ou", "locality", "province", "street_address", "postal_code"),
-        *("user_ids", "common_name", "serial_number"),
+        *("user_ids", "common_name", "serial_number", "email"),
     ),
 }
 """The order of a subject's attributes: Vault's, and that of Holdfast 0.2 and earlier. The order is part of the DN."""
@@ -127,6 +130,8 @@ class Subject(msgspec.Struct, frozen=True, kw_only=True):
     postal_code: tuple[str, ...] = ()
     serial_number: str = ""
     user_ids: tuple[str, ...] = ()
+    domain_components: tuple[str, ...] = ()
+    email: tuple[str, ...] = ()
 
 
 class SubjectAltNames(msgspec.Struct, frozen=True, kw_only=True):
@@ -363,6 +368,9 @@ def name_of(subject: Subject) -> x509.Name:
     for attribute in SUBJECT_ORDERS[subject.order]:
         value = getattr(subject, attribute)
         if not value:
+            continue
+        if attribute == "domain_components":  # ordered; a DN's string form begins with its last attribute
+            parts += [[x509.NameAttribute(_ATTRIBUTES[attribute], item)] for item in reversed(value)]
             continue
         values = [value] if isinstance(value, str) else dict.fromkeys(value)
         attributes = [

@@ -21,6 +21,7 @@ from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.key_rotation import rotate_due
+from holdfast.engines.transit.store import KEYS
 
 
 class TransitEngine:
@@ -39,6 +40,10 @@ class TransitEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         return self._paths
+
+    def name_folders(self, pattern: str) -> Sequence[str]:  # noqa: ARG002
+        """Return the storage folders of the keys, for case-insensitive lookups."""
+        return KEYS, recovery.DELETED
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Purge deleted keys whose recovery window has passed, and rotate keys that are due."""

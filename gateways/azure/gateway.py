@@ -13,6 +13,7 @@ from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.azure import certificates, keys, login, secrets
 from holdfast.gateways.azure.config import AzureConfig, resolve_host
 from holdfast.gateways.azure.errors import challenge, error_response
+from holdfast.gateways.azure.letter_case import serve_in_any_case
 from holdfast.gateways.azure.requests import AzureRequest, bearer_of, call_of, check_version, header, path_of, query_of
 from holdfast.gateways.azure.vault import AzureResponse, Handle, Vault, unsupported_path
 from holdfast.gateways.common.accesses import AccessTracker
@@ -93,7 +94,7 @@ class AzureGateway:
     async def _respond(self, request: AzureRequest, call: Call) -> AzureResponse:
         if is_large(request.body):
             await self._bodies.authenticate(call, Operation.UPDATE, request.path[0])
-        return await _SERVED[request.path[0]](Vault(self._handle, call, request, self._places))
+        return await serve_in_any_case(Vault(self._handle, call, request, self._places), _SERVED[request.path[0]])
 
 
 def _call_of(source: tuple[Scope, AzureRequest], call_id: str) -> Call:

@@ -111,6 +111,8 @@ async def serve(vault: Vault) -> AzureResponse:
     """Serve a request under `/keys`."""
     method, (_, *rest) = vault.asked.method, vault.asked.path
     mount = vault.places.keys
+    if method == "POST" and len(rest) == 2 and rest[1].lower() in (*_USES, "release"):
+        rest.insert(1, "")  # some clients collapse the empty version segment
     if method != "GET" and len(rest) in (1, 2) and rest != ["restore"]:
         await check_own(vault, "key", rest[0], new=method == "PUT" or rest[-1] == "create")
     match method, rest:
@@ -140,8 +142,8 @@ async def serve(vault: Vault) -> AzureResponse:
             return _bundle(vault, await call_key_engine(vault, Operation.READ, f"versions/{name}/{version}"))
         case "PATCH", [name] | [name, _]:
             return await _update(vault, name, (rest[1] if len(rest) > 1 else "") or LATEST)
-        case "POST", [name, version, use] if use in _USES:
-            return await _use(vault, name, version or LATEST, _USES[use])
+        case "POST", [name, version, use] if use.lower() in _USES:
+            return await _use(vault, name, version or LATEST, _USES[use.lower()])
         case "POST", [_, _, "release"]:
             raise _not_released()
         case _:

@@ -39,12 +39,15 @@ class Vault:
         self.places = places
         self.recovery: dict[str, Any] = {}
         """The mount's recovery settings, from the last response that had them."""
+        self.sent: list[tuple[Operation, str]] = []
+        """The operation and path of each request to core so far."""
 
     async def send(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request to core, omitting parameters that are None. Raises as `Core.handle`."""
         parameters = {name: value for name, value in (data or {}).items() if value is not None}
         # In an unversioned mount, these paths would name secrets.
         needs = VERSIONED_SECRETS if path.startswith(f"{self.places.secrets}/") else ""
+        self.sent.append((operation, path))
         result = data_of(await self._handle(request_of(self._call, operation, path, parameters, needs=needs)))
         self.recovery = result.get("recovery", self.recovery)
         return result

@@ -19,7 +19,7 @@ from holdfast.engines.pki.managed.model import Contacts, NamedIssuer, Person
 from holdfast.engines.pki.managed.policy_issuance import check_allowed
 from holdfast.proto.errors import NotFound
 
-_CONTACTS, _ISSUERS = "managed-contacts", "managed-issuers"
+_CONTACTS, ISSUERS = "managed-contacts", "managed-issuers"
 
 CONTACTS = {
     "contacts": Objects("The complete list of contacts for managed certificates.", members=PERSON, count_max=100)
@@ -50,8 +50,8 @@ async def delete_contacts(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def issuers(ctx: HandlerContext, view: StorageView) -> Response:
     """List the issuer names and their settings."""
-    names, warnings = await names_in(ctx, view, _ISSUERS)
-    by_name = {name: await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer) async for name in paced(names)}
+    names, warnings = await names_in(ctx, view, ISSUERS)
+    by_name = {name: await records.find(view, f"{ISSUERS}/{name}", NamedIssuer) async for name in paced(names)}
     info = {name: _issuer_to_response(name, issuer) for name, issuer in by_name.items() if issuer is not None}
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
@@ -64,7 +64,7 @@ async def read_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Create or update an issuer name. The caller must be allowed to issue with its role."""
     name, data = ctx.fields["name"], ctx.data
-    before = await records.find(view, f"{_ISSUERS}/{name}", NamedIssuer)
+    before = await records.find(view, f"{ISSUERS}/{name}", NamedIssuer)
     role = data["role"] or (before.role if before else name)
     await check_allowed(ctx, role)
     changed = NamedIssuer(
@@ -75,7 +75,7 @@ async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         created=before.created if before else ctx.now,
         updated=ctx.now,
     )
-    records.save(view, f"{_ISSUERS}/{name}", changed)
+    records.save(view, f"{ISSUERS}/{name}", changed)
     return Response(data=_issuer_to_response(name, changed))
 
 
@@ -85,12 +85,12 @@ async def delete_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     Certificates that use it are then renewed only if the role that they were authorized for has the same name.
     """
     before = await _load(ctx, view)
-    view.delete(f"{_ISSUERS}/{ctx.fields['name']}")
+    view.delete(f"{ISSUERS}/{ctx.fields['name']}")
     return Response(data=_issuer_to_response(ctx.fields["name"], before))
 
 
 async def _load(ctx: HandlerContext, view: StorageView) -> NamedIssuer:
-    issuer = await records.find(view, f"{_ISSUERS}/{ctx.fields['name']}", NamedIssuer)
+    issuer = await records.find(view, f"{ISSUERS}/{ctx.fields['name']}", NamedIssuer)
     if issuer is None:
         raise NotFound("no issuer with this name exists")
     return issuer

@@ -45,8 +45,14 @@ _DN_ATTRIBUTES: Mapping[str, str] = {
     "STREET": "street_address",
     "SERIALNUMBER": "serial_number",
     "UID": "user_ids",
+    "POSTALCODE": "postal_code",
+    "DC": "domain_components",
+    "E": "email",
+    "EMAIL": "email",
+    "EMAILADDRESS": "email",
 }
-_COMMA = re.compile(r"(?<!\\)[,;]")
+_DN_PART = re.compile(r"""\s*(\w+)\s*=\s*(?:"((?:[^"\\]|\\.|"")*)"\s*|((?:[^,;\\]|\\.)*))(?:[,;](?!\Z)|\Z)""")
+"""One attribute of a distinguished name: its type, and its value either in quotes or without them."""
 _ESCAPE = re.compile(r"\\(.)")
 
 _MONTH_VARIATION = timedelta(days=4)
@@ -208,16 +214,21 @@ def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...]
 def parse_subject(text: str) -> Subject:
     """Parse a distinguished name such as "CN=www.example.com, O=Example". Raise InvalidArgument if it is invalid."""
     attributes: dict[str, list[str]] = {}
-    for part in _COMMA.split(text) if text.strip() else ():
-        name, equals, value = part.partition("=")
-        attribute = _DN_ATTRIBUTES.get(name.strip().upper())
-        if not equals or attribute is None:
+    text, position = text.strip(), 0
+    while position < len(text):
+        part = _DN_PART.match(text, position)
+        attribute = part and _DN_ATTRIBUTES.get(part[1].upper())
+        if part is None or attribute is None:
             raise InvalidArgument(
                 "subject must look like CN=www.example.com, O=Example;"
                 f" the allowed attributes are {', '.join(_DN_ATTRIBUTES)}",
                 field="subject",
             )
-        attributes.setdefault(attribute, []).append(_ESCAPE.sub(r"\1", value.strip().strip('"')))
+        value = part[3].strip() if part[2] is None else part[2].replace('""', '"')
+        if attribute in ("email", "domain_components") and not value.isascii():
+            raise InvalidArgument("the attributes E and DC of subject must be ASCII", field="subject")
+        attributes.setdefault(attribute, []).append(_ESCAPE.sub(r"\1", value))
+        position = part.end()
     common_name, serial_number = (attributes.pop(name, [""])[0] for name in ("common_name", "serial_number"))
     others: dict[str, Any] = {name: tuple(values) for name, values in attributes.items()}
     return Subject(common_name=common_name, serial_number=serial_number, **others)

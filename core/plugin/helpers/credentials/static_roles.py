@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
 from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.rotation import Rotation
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline
+from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.request import Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -34,6 +36,11 @@ class StaticRoles(Folder[R], Generic[R, S]):
         super().__init__(path, kind, "static role", name, tree=tree)
         self._rotation = Rotation(path, kind, self._system, self._new, self._set)
         self.run_step = self._rotation.run_step
+
+    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
+        """Count the roles whose last scheduled rotation failed."""
+        async for _, role in stored_records(view, self._rotation.folder, self._rotation.kind):
+            yield Measure.FAILING_ROTATIONS, role.tries > 0
 
     @abstractmethod
     async def _system(self, view: StorageView, role: R) -> S: ...

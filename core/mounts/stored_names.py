@@ -1,0 +1,124 @@
+"""`sys/internal/stored-name`: finds how an object's name is spelled in storage, for case-insensitive APIs.
+
+The caller describes the requests that it wants to send. A spelling is revealed only if the caller's policies allow one
+of those requests under that spelling, so every token may use the path. The path grants nothing: the caller then sends
+the requests with the stored name, and they are authorized as usual.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from holdfast.core.mounts.router import MatchedPath, SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import Kind, MountTable, mount_table
+from holdfast.core.plugin import Engine, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.fields import Texts
+from holdfast.core.plugin.spellings import find_spellings
+from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unimplemented
+from holdfast.storage.transaction import Transaction
+
+STORED_NAME_PATH = "sys/internal/stored-name"
+
+REQUESTS_MAX = 8
+
+_FIELDS = {
+    "requests": Texts(
+        'Requests for one object, each an operation and a path, such as "read secret/data/dbpassword". Use the'
+        " operation create for a write that would create the object.",
+        required=True,
+        count_max=REQUESTS_MAX,
+    )
+}
+_CAPTURE = re.compile(r"\{(\w+)(?:\.\.\.)?\}")
+
+
+class _Lookup(NamedTuple):
+    """One request, the name in its path, and the stored spellings of that name."""
+
+    operation: Operation
+    route: MatchedPath
+    capture: str
+    spellings: Sequence[str]
+
+    @property
+    def name(self) -> str:
+        return self.route.fields[self.capture]
+
+    async def is_allowed(self, ctx: HandlerContext, name: str) -> bool:
+        """Return whether the caller may send the request with another name."""
+        fields = {**self.route.fields, self.capture: name}
+        path = self.route.mount_path + _CAPTURE.sub(lambda capture: fields[capture[1]], self.route.spec.pattern)
+        operation = self.operation
+        if operation is Operation.CREATE and (name in self.spellings or self.route.spec.exists is None):
+            operation = Operation.UPDATE
+        return await ctx.allows(operation, f"/{path}/" if operation is Operation.LIST else f"/{path}")
+
+
+class StoredNames:
+    """Serves `sys/internal/stored-name`. engines: the secrets engines by type. find: `Router.find`."""
+
+    type = "stored-name"
+    help = "The stored spelling of a name, for APIs whose names are case-insensitive."
+    sole_routes = ("",)
+
+    def __init__(
+        self, engines: Mapping[str, Engine], find: Callable[[MountTable, str, Operation, Scope], MatchedPath]
+    ) -> None:
+        self._engines = engines
+        self._find = find
+
+    def mounts(self) -> Sequence[SystemMount]:
+        """Return the system mount for `sys/internal/stored-name`."""
+        return [SystemMount(f"{STORED_NAME_PATH}/", self, Scope.shared)]
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the path. It receives the whole storage tree, because it reads other mounts."""
+        read = OperationSpec(self._read, "Find the stored name of a secret, key or certificate.", _FIELDS)
+        return (PathSpec("", {Operation.READ: read}, self.help, tree=True, every_token=True),)
+
+    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Return the stored `name`; "" if the requests need no other name, or if the caller may not learn it."""
+        assert isinstance(view, Transaction)
+        lookups = [found for request in ctx.data["requests"] if (found := await self._look_up(ctx, view, request))]
+        creations = [lookup for lookup in lookups if lookup.operation is Operation.CREATE and lookup.spellings]
+        lookups = creations or lookups
+        if any(lookup.name in lookup.spellings for lookup in lookups):
+            return Response(data={"name": ""})
+        names = {name for lookup in lookups for name in lookup.spellings}
+        if any([await lookup.is_allowed(ctx, name) for lookup in lookups for name in lookup.spellings]):
+            if len(names) > 1:
+                raise AlreadyExists(
+                    "the name is ambiguous, because several stored names differ from it only in letter case: use the"
+                    " exact name"
+                )
+            return Response(data={"name": names.pop()})
+        if any([await lookup.is_allowed(ctx, lookup.name) for lookup in creations]):
+            # A second object would take over the requests of clients that use this spelling for the first.
+            raise PermissionDenied(
+                "permission denied: the name is stored in another letter case, which the token's policies do not allow"
+                " writing"
+            )
+        return Response(data={"name": ""})
+
+    async def _look_up(self, ctx: HandlerContext, txn: Transaction, request: str) -> _Lookup | None:
+        """Return the stored spellings of a request's object; None if its path does not name a supported object."""
+        verb, _, path = request.partition(" ")
+        try:
+            operation = Operation(verb)
+        except ValueError:
+            raise InvalidArgument("each request must be an operation, a space and a path", field="requests") from None
+        try:
+            route = self._find(await mount_table(txn, ctx.scope), path, operation, ctx.scope)
+        except (InvalidArgument, NotFound, Unimplemented):
+            return None
+        capture = "path" if "path" in route.fields else "name"
+        if route.mount is None or route.mount.kind is not Kind.SECRET or not route.fields.get(capture):
+            return None
+        name_folders = getattr(self._engines[route.mount.type], "name_folders", lambda _: ())
+        view, spellings = txn.view(route.view_prefix), list[str]()
+        for folder in name_folders(route.spec.pattern):
+            spellings += await find_spellings(view, folder, route.fields[capture])
+        return _Lookup(operation, route, capture, spellings)

@@ -1,0 +1,74 @@
+"""Makes names case-insensitive, as in Azure, although storage and policies distinguish letter case.
+
+A request first uses the name as given, so an exact match wins and costs nothing extra. If that fails, core finds the
+stored name (`core/mounts/stored_names.py`), and the request is repeated and authorized with that name. A request that
+may create an object finds the stored name first, because it would not fail.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+import msgspec
+
+from holdfast.core.mounts.stored_names import REQUESTS_MAX, STORED_NAME_PATH
+from holdfast.core.request import Operation
+from holdfast.gateways.azure.vault import AzureResponse, Vault
+from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+
+
+async def serve_in_any_case(vault: Vault, serve: Callable[[Vault], Awaitable[AzureResponse]]) -> AzureResponse:
+    """Serve a request with the stored spelling of the name in its path. Raises AlreadyExists if that is ambiguous."""
+    path = vault.asked.path
+    index = 2 if path[:2] == ("certificates", "issuers") else 1
+    if len(path) <= index or not path[index]:
+        return await serve(vault)
+    if requests := _creating_requests(vault):
+        await _use_stored_name(vault, index, requests)
+        return await serve(vault)
+    try:
+        return await serve(vault)
+    except (NotFound, PermissionDenied, InvalidArgument) as error:
+        if isinstance(error, InvalidArgument) and error.field != "name":  # transit reports a missing key like this
+            raise
+        failure = error
+    try:
+        is_renamed = await _use_stored_name(vault, index, [f"{operation} {path}" for operation, path in vault.sent])
+    except (Unauthenticated, PermissionDenied):  # the first attempt used up the token, or the caller is locked out
+        is_renamed = False
+    if not is_renamed:
+        raise failure
+    return await serve(vault)
+
+
+def _creating_requests(vault: Vault) -> Sequence[str]:
+    """Return the core request that may create the object, and reads of other objects that would occupy its name."""
+    secrets, keys, managed = vault.places.secrets, vault.places.keys, f"{vault.places.certificates}/managed"
+    match vault.asked.method, vault.asked.path:
+        case "PUT", ("secrets", name):
+            return [f"create {secrets}/data/{name}"]
+        case ("PUT", ("keys", name)) | ("POST", ("keys", name, "create")):
+            return [f"create {keys}/versions/{name}", f"read {managed}/keys/{name}/latest"]
+        case "PUT" | "PATCH", ("certificates", "issuers", name):
+            return [f"create {managed}/issuers/{name}"]
+        case "POST", ("certificates", name, "create" | "import" as action):
+            route = "certificates" if action == "create" else "import"
+            return [
+                f"create {managed}/{route}/{name}",
+                f"read {keys}/versions/{name}/latest",
+                f"read {secrets}/data/{name}",
+            ]
+        case _:
+            return ()
+
+
+async def _use_stored_name(vault: Vault, index: int, requests: Sequence[str]) -> bool:
+    """Replace the name at `index` of the request's path by its stored spelling. Return whether the two differ."""
+    if not requests:
+        return False
+    path = vault.asked.path
+    stored = (await vault.send(Operation.READ, STORED_NAME_PATH, {"requests": list(requests[:REQUESTS_MAX])}))["name"]
+    if stored.lower() != path[index].lower():
+        return False
+    vault.asked = msgspec.structs.replace(vault.asked, path=(*path[:index], stored, *path[index + 1 :]))
+    return True

@@ -1,0 +1,205 @@
+"""Names in the Azure API: letter case, key operations without a version, and certificate subjects."""
+
+import base64
+import json
+from typing import Any
+
+import pytest
+from cryptography import x509
+from support.core_node import CoreNode
+from support.gateway import Meter
+
+from holdfast.core.plugin.spellings import match_any_case
+from holdfast.core.request import Request, Response
+from holdfast.engines.pki.engine import PkiEngine
+from holdfast.engines.transit.engine import TransitEngine
+from holdfast.gateways.asgi import Event
+from holdfast.gateways.azure.config import AzureConfig
+from holdfast.gateways.azure.gateway import AzureGateway
+from holdfast.gateways.common.interceptor import Interceptor
+
+EC_KEY = {"kty": "EC", "crv": "P-256"}
+DIGEST = {"alg": "ES256", "value": "A" * 43}
+
+
+def certificate(subject: str = "CN=a") -> dict[str, Any]:
+    return {"policy": {"issuer": {"name": "Self"}, "key_props": EC_KEY, "x509_props": {"subject": subject}}}
+
+
+class Azure:
+    """Sends requests to the gateway, and records the paths of the resulting core requests."""
+
+    def __init__(self, node: CoreNode) -> None:
+        self.node = node
+        self.core_paths: list[str] = []
+
+    async def __call__(self, method: str, path: str, body: Any = None, token: str = "") -> tuple[int, Any]:
+        sent: list[Event] = []
+
+        async def handle(request: Request) -> Response:
+            self.core_paths.append(request.path)
+            return await self.node.core.handle(request)
+
+        async def receive() -> Event:
+            return {"type": "http.request", "body": json.dumps(body or {}).encode()}
+
+        async def send(event: Event) -> None:
+            sent.append(event)
+
+        headers = [(b"host", b"kv.example.com"), (b"authorization", f"Bearer {token or self.node.token}".encode())]
+        scope = {"method": method, "raw_path": path.encode(), "query_string": b"api-version=7.6", "headers": headers}
+        gateway = AzureGateway(Interceptor(meter=Meter(), runtime=self.node.runtime), handle, AzureConfig())
+        await gateway(scope | {"extensions": {}}, receive, send)
+        return sent[0]["status"], json.loads(sent[1]["body"] or b"null")
+
+    async def ok(self, method: str, path: str, body: Any = None, token: str = "") -> Any:
+        status, response = await self(method, path, body, token)
+        assert status < 300, response
+        return response
+
+    async def token(self, rules: dict[str, list[str]]) -> str:
+        name = f"policy-{len(self.core_paths)}-{len(self.node.consensus.proposed)}"
+        policy = json.dumps({"path": {path: {"capabilities": granted} for path, granted in rules.items()}})
+        await self.node.ask("update", f"sys/policies/acl/{name}", {"policy": policy})
+        return await self.node.token_by("auth/token/create", {"policies": [name], "no_default_policy": True})
+
+    async def store(self, *names: str) -> None:
+        for name in names:
+            await self.node.ask("update", f"secret/data/{name}", {"data": {"value": name}})
+
+
+async def new_vault() -> Azure:
+    node = await CoreNode(engines=[TransitEngine(), PkiEngine()]).bootstrap()
+    for engine in ("transit", "pki"):
+        await node.ask("update", f"sys/mounts/{engine}", {"type": engine})
+    return Azure(node)
+
+
+async def test_every_secret_operation_uses_the_stored_name() -> None:
+    azure = await new_vault()
+    await azure.ok("PUT", "/secrets/DbPassword", {"value": "1"})
+    assert "/secrets/DbPassword/" in (await azure.ok("PUT", "/secrets/dbpassword", {"value": "2"}))["id"]
+    assert (await azure.ok("GET", "/secrets/DBPASSWORD"))["value"] == "2"
+    assert len((await azure.ok("GET", "/secrets/dbpassword/versions"))["value"]) == 2
+    await azure.ok("PATCH", "/secrets/dbpassword", {"contentType": "text"})
+    await azure.ok("POST", "/secrets/dbpassword/backup")
+    await azure.ok("DELETE", "/secrets/dbpassword")
+    assert (await azure("PUT", "/secrets/dbpassword", {"value": "3"}))[0] == 409, "the deleted secret has the name"
+    await azure.ok("GET", "/deletedsecrets/dbpassword")
+    await azure.ok("POST", "/deletedsecrets/dbpassword/recover")
+    assert (await azure.node.ask("list", "secret/metadata"))["keys"] == ["DbPassword"]
+    await azure.store("Team/Db/Password", "team/other")
+    assert (await azure.ok("GET", "/secrets/team%2Fdb%2Fpassword"))["value"] == "Team/Db/Password"
+
+
+async def test_keys_certificates_and_issuers_use_the_stored_name() -> None:
+    azure = await new_vault()
+    await azure.ok("POST", "/keys/AppKey/create", EC_KEY)
+    assert "/keys/AppKey/" in (await azure.ok("POST", "/keys/appkey/create", EC_KEY))["key"]["kid"]
+    await azure.ok("POST", "/certificates/WebCert/create", certificate())
+    await azure.ok("POST", "/certificates/webcert/create", certificate())
+    await azure.ok("PUT", "/certificates/issuers/MyCa", {"provider": "a"})
+    assert (await azure.ok("PUT", "/certificates/issuers/myca", {"provider": "b"}))["id"].endswith("/MyCa")
+    assert len((await azure.ok("GET", "/certificates/WEBCERT/versions"))["value"]) == 2
+    for path in ("keys/appkey", "keys/appkey/versions", "keys/appkey/rotationpolicy", "certificates/issuers/MYCA"):
+        await azure.ok("GET", f"/{path}")
+    for kind in ("keys", "secrets", "certificates"):
+        await azure.ok("GET", f"/{kind}/webcert")
+    for name in ("appkey", "webcert"):
+        await azure.ok("POST", f"/keys/{name}//sign", DIGEST)
+    assert (await azure("POST", "/keys/webcert/create", EC_KEY))[0] == 403, "the certificate has the name"
+    assert (await azure("POST", "/certificates/appkey/create", certificate()))[0] == 409, "the key has the name"
+    for kind, name in (("keys", "appkey"), ("certificates", "webcert")):
+        await azure.ok("DELETE", f"/{kind}/{name}")
+        await azure.ok("DELETE", f"/deleted{kind}/{name}")
+
+
+async def test_an_exact_match_wins_and_costs_one_request() -> None:
+    azure = await new_vault()
+    await azure.store("Db", "db")
+    for name in ("Db", "db"):
+        azure.core_paths.clear()
+        assert (await azure.ok("GET", f"/secrets/{name}"))["value"] == name
+        assert azure.core_paths == [f"secret/data/{name}"]
+    assert "/secrets/db/" in (await azure.ok("PUT", "/secrets/db", {"value": "new"}))["id"]
+    only_other = await azure.token({"secret/data/Db": ["read"]})
+    assert (await azure("GET", "/secrets/db", token=only_other))[0] == 403
+
+
+async def test_an_ambiguous_name_is_rejected() -> None:
+    azure = await new_vault()
+    await azure.store("Db", "db")
+    for method in ("GET", "PUT", "DELETE"):
+        status, response = await azure(method, "/secrets/DB", {"value": "new"})
+        assert (status, "ambiguous" in response["error"]["message"]) == (409, True)
+    assert sorted((await azure.node.ask("list", "secret/metadata"))["keys"]) == ["Db", "db"]
+
+
+async def test_policies_apply_to_the_stored_name() -> None:
+    azure = await new_vault()
+    await azure.store("DbPassword")
+    reader = await azure.token({"secret/data/DbPassword": ["read"]})
+    assert (await azure.ok("GET", "/secrets/dbpassword", token=reader))["value"] == "DbPassword"
+    assert (await azure("PUT", "/secrets/dbpassword", {"value": "new"}, reader))[0] == 403
+    excluded = await azure.token({"secret/*": ["create", "read", "update"], "secret/data/DbPassword": ["deny"]})
+    assert (await azure("GET", "/secrets/dbpassword", token=excluded))[0] == 404
+    assert (await azure("PUT", "/secrets/dbpassword", {"value": "new"}, excluded))[0] == 403
+    assert (await azure.node.ask("list", "secret/metadata"))["keys"] == ["DbPassword"]
+
+
+async def test_a_caller_without_rights_cannot_tell_which_spellings_exist() -> None:
+    azure = await new_vault()
+    tokens = [await azure.token({"other/*": ["read"]}), await azure.token({"secret/+/db": ["read", "delete"]})]
+    lookup = {"requests": [f"{operation} secret/data/db" for operation in ("read", "create", "delete")]}
+
+    async def responses() -> list[Any]:
+        methods = ("GET", "PUT", "PATCH", "DELETE")
+        seen = [await azure(method, "/secrets/db", {"value": "x"}, token) for token in tokens for method in methods]
+        return seen + [await azure.node.ask("read", "sys/internal/stored-name", lookup, token=t) for t in tokens]
+
+    before = await responses()
+    for name in ("Db", "DB"):
+        await azure.store(name)
+        assert await responses() == before
+
+
+def test_the_search_matches_whole_names_and_only_ascii_case() -> None:
+    names = sorted(["AB", "Ab", "Ab/", "Abc", "a", "ab-", "É", "straße"])
+    assert [match_any_case(names, name) for name in ("ab", "AB/", "é", "STRAßE", "b")] == [
+        ["AB", "Ab"],
+        ["Ab/"],
+        [],
+        ["straße"],
+        [],
+    ]
+
+
+async def test_a_key_operation_without_a_version_uses_the_latest() -> None:
+    azure = await new_vault()
+    await azure.ok("POST", "/keys/app/create", {"kty": "oct"})
+    latest = (await azure.ok("POST", "/keys/app/rotate"))["key"]["kid"]
+    wrapped = await azure.ok("POST", "/keys/app/wrapKey", {"alg": "A256KW", "value": "A" * 22})
+    unwrapped = await azure.ok("POST", "/keys/app/unwrapkey", {"alg": "A256KW", "value": wrapped["value"]})
+    assert (wrapped["kid"], unwrapped["value"]) == (latest, "A" * 22)
+    await azure.ok("POST", "/certificates/web/create", certificate())
+    await azure.ok("POST", "/keys/web/sign", DIGEST)
+
+
+@pytest.mark.parametrize(
+    ("subject", "expected"),
+    [
+        ('CN=a, O="Example, Inc."', r"CN=a,O=Example\, Inc."),
+        (r'CN="a ""b""; c" ; O=x\, y', r"CN=a \"b\"\; c,O=x\, y"),
+        ("E=ops@example.com, CN=a, DC=example, DC=com", "1.2.840.113549.1.9.1=ops@example.com,CN=a,DC=example,DC=com"),
+        ("CN=a, Inc.", None),
+        ("CN=a,", None),
+        ("CN=a, E=é@example.com", None),
+    ],
+)
+async def test_certificate_subjects(subject: str, expected: str | None) -> None:
+    azure = await new_vault()
+    status, _ = await azure("POST", "/certificates/web/create", certificate(subject))
+    assert status == (202 if expected else 400)
+    if expected:
+        der = base64.b64decode((await azure.ok("GET", "/certificates/web"))["cer"])
+        assert x509.load_der_x509_certificate(der).subject.rfc4514_string() == expected
