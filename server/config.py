@@ -143,6 +143,22 @@ class MetricsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     bind: str
 
 
+class TelemetryConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Optional metrics.
+
+    vault_aliases: also report metrics under Vault's names.
+    usage_interval: how often the leader counts tokens, secrets and other objects; 0 for never.
+    """
+
+    vault_aliases: bool = True
+    usage_interval: str | int | float = "10m"
+
+    @property
+    def usage_interval_s(self) -> float:
+        """`usage_interval` in seconds. Raises ValueError if it is not a duration."""
+        return seconds(self.usage_interval)
+
+
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The level and format of the log on stderr."""
 
@@ -257,6 +273,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     cluster: ClusterConfig
     cluster_name: str = "holdfast"
     metrics: MetricsConfig | None = None
+    telemetry: TelemetryConfig = TelemetryConfig()
     seal: SealSettings = SealSettings()
     raft: RaftSettings = RaftSettings()
     memory_lock: Literal["auto", "on", "off"] = "auto"  # see server/memory.py

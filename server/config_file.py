@@ -269,6 +269,11 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     except ValueError as error:
         problems.append(("disk_reserve", f"{error}, or auto"))
     try:
+        if not config.telemetry.usage_interval_s >= 0:
+            problems.append(("telemetry.usage_interval", "must be a positive duration, or 0 for no usage gauges"))
+    except ValueError as error:
+        problems.append(("telemetry.usage_interval", str(error)))
+    try:
         if not LONGEST_TTL_S_MIN <= longest_ttl_s(config) <= LONGEST_TTL_S_MAX:
             problems.append(("max_lease_ttl", "must be from 1m to 87600h"))
     except ValueError as error:

@@ -100,6 +100,7 @@ from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.seal import SealPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
+from holdfast.server.telemetry.cluster_gauges import AutopilotCollector
 from holdfast.server.telemetry.http import MetricsServer
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.loop_lag import LoopLagMonitor
@@ -223,6 +224,7 @@ class Node:
             barrier=self._barrier,
             replication=self._replication,
             revocations_per_s=self._config.leases.revocations_per_s,
+            usage_interval_s=self._config.telemetry.usage_interval_s,
             metrics=self._metrics,
             event=self._auditing.event,
             runtime=self._runtime,
@@ -373,6 +375,9 @@ class Node:
         serve_forwarded(self._network, self._handle_forwarded, self._on_fatal)
         self._raft.on_replaced(self._state_replaced)
         self._metrics.watch(self._state)
+        self._metrics.add_collector(AutopilotCollector(self._raft.autopilot_state))
+        if self._config.telemetry.vault_aliases:
+            self._metrics.add_vault_aliases(cluster=self._config.cluster_name, node_id=self._config.node_id)
 
     def _handle_forwarded(self, request: Request) -> Awaitable[Response]:
         self._loop_lag.note_request()
@@ -511,7 +516,14 @@ class Node:
             grpc=GrpcGateway(self._interceptor, methods),
             vault=VaultGateway(self._interceptor, self._handle, snapshots, self._remote_leader_address),
             azure=AzureGateway(self._interceptor, self._handle, self._config.azure),
-            aws=AwsGateway(self._interceptor, self._handle, self._core.signer, self._config.aws, now=self._runtime.now),
+            aws=AwsGateway(
+                self._interceptor,
+                self._handle,
+                self._core.signer,
+                self._config.aws,
+                self._runtime.now,
+                self._replication.is_secondary,
+            ),
         )
         app = self._shed_load(gateways)
         self._ports = ClientPorts(self._config, app)

@@ -13,10 +13,12 @@ from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.periodic import PeriodicWork
+from holdfast.core.background.usage import UsageSurvey
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication
+from holdfast.server.telemetry.cluster_gauges import UsageCollector
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 
@@ -33,6 +35,7 @@ class Upkeep:
         barrier: Callable[[], Barrier],
         replication: NodeReplication,
         revocations_per_s: float,
+        usage_interval_s: float,
         metrics: Metrics,
         event: Callable[..., None],
         runtime: Runtime,
@@ -67,6 +70,10 @@ class Upkeep:
         )
         self._namespaces = replication.own_namespaces(consensus, barrier, index)
         self._filters = replication.path_filters(consensus, barrier, index)
+        usage = self._usage = UsageSurvey(
+            consensus, engines=engines, barrier=barrier, index=index, runtime=runtime, interval_s=usage_interval_s
+        )
+        metrics.add_collector(UsageCollector(lambda: None if replication.state_tracker.closed else usage.latest))
         self.leases = ExpirationManager(
             consensus,
             barrier=barrier,
@@ -90,6 +97,7 @@ class Upkeep:
             loop("housekeeping", own(self._housekeeper.turn)),
             loop("periodic work", own(self._periodic.turn)),
             loop("deferred writes", own(self._deferred.turn)),
+            loop("usage", own(self._usage.turn)),
             loop("namespaces", self._namespaces),
             loop("path filters", self._filters.step),
             loop("promotion readiness", self._replication.readiness.step),

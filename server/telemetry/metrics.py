@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -23,6 +24,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
+from holdfast.server.telemetry.vault_aliases import vault_aliases
 
 LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0)
 
@@ -105,6 +107,7 @@ class Metrics:
 
     def __init__(self, *, version: str) -> None:
         self._version = version
+        self._aliases_of: Callable[[list[Metric]], list[Metric]] = lambda _: []
         self._registry = _Registry()
         self._refresh: Callable[[], Awaitable[None]] | None = None
         ProcessCollector(registry=self._registry)
@@ -246,6 +249,10 @@ class Metrics:
         """Return all metric families."""
         return self._registry.collect()
 
+    def add_vault_aliases(self, *, cluster: str, node_id: str) -> None:
+        """Repeat metrics under Vault's names in the Prometheus format."""
+        self._aliases_of = partial(vault_aliases, cluster=cluster, node_id=node_id)
+
     def proposal_done(self, outcome: str, seconds: float) -> None:
         """Count a proposal."""
         self._proposals.call_done("", outcome, seconds)
@@ -265,7 +272,8 @@ class Metrics:
 
     def exposition(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
-        return generate_latest(self._registry)
+        families = list(self._registry.collect())
+        return generate_latest(_Collected([*families, *self._aliases_of(families)]))
 
     def summary(self) -> dict[str, Any]:
         """Return all metrics in Vault's JSON format. Counts are totals since the node started."""
@@ -285,6 +293,16 @@ class Metrics:
                 mean = parts["Sum"] / parts["Count"] if parts["Count"] else 0.0
                 summary["Samples"].append({"Name": family.name, **parts, "Mean": mean, "Labels": dict(labels)})
         return dict(summary)
+
+
+class _Collected(Collector):
+    """Metrics that are already collected, in the form that `generate_latest` takes."""
+
+    def __init__(self, families: list[Metric]) -> None:
+        self._families = families
+
+    def collect(self) -> list[Metric]:
+        return self._families
 
 
 class _StateCollector:

@@ -65,6 +65,8 @@ cluster.initial_members[].cluster_address: The `cluster.advertise` address of th
 cluster.initial_members[].api_address: The `api.advertise` address of that founding node.
 cluster_name: The name of the cluster; the same on all nodes.
 metrics.bind: The `host:port` of `/metrics` and `/healthz`, served over HTTPS with the client port's certificate.
+telemetry.vault_aliases: Whether the Prometheus format repeats metrics under [Vault's names](../operations/monitoring.md#vaults-metric-names).
+telemetry.usage_interval: How often the leader updates the [usage gauges](../operations/monitoring.md#usage-gauges); 0 disables them.
 seal.quorum_loss_grace: How long the node may be without quorum contact before it [seals itself](../operations/automatic-sealing.md); 1s to 24h.
 seal.on_quorum_return: How the node is unsealed after a quorum loss or a restart. `manual` needs key shares, `peers` asks an unsealed node, and `auto` uses a seal provider.
 seal.seal_on_quorum_loss: Whether the node seals itself when it loses the quorum.
@@ -133,5 +135,6 @@ aws.secrets: The KV mount that holds the secrets of the [AWS Secrets Manager API
 aws.keys: The transit mount whose keys `KmsKeyId` names.
 aws.region: The region in ARNs; the same on all nodes.
 aws.account: The account ID in ARNs, as a quoted string of 12 digits; the same on all nodes.
+aws.replicas_only: Whether a secondary serves AWS clients only the secrets that are [replicated to its region](aws-secrets-manager.md#regions).
 outbound_proxy.url: The [HTTP proxy](../operations/configure.md#outbound-proxy) for requests to external services, as `http://HOST:PORT`.
 outbound_proxy.no_proxy: Domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.

@@ -1,0 +1,178 @@
+"""Counts tokens, leases, entities and what engines report, on the leader, for the usage gauges.
+
+A scrape only reads the latest result. The survey counts storage keys without decrypting them where it can, and pauses
+after about a millisecond of work. Counters that every write maintains were rejected: they would make unrelated writes
+conflict, and older releases would not update them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import structlog
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.mount_index import MountIndex
+from holdfast.core.background.throttle import REST_S
+from holdfast.core.identity import identity_prefix
+from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.mounts.table import Kind
+from holdfast.core.plugin import Engine
+from holdfast.core.plugin.usage import Measure, UsageContext
+from holdfast.core.tokens import tokens_prefix
+from holdfast.proto.errors import Unavailable
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Record
+from holdfast.storage.transaction import Transaction
+
+IDLE_S = 2.0
+"""The pause between checks for a due survey, in seconds."""
+
+KEYS_PER_PAUSE = 500
+"""How many storage keys are listed between two pauses."""
+
+_LOOKUP_COST = 25
+"""The cost of one seek or record, in listed keys."""
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+@dataclass
+class Usage:
+    """The result of one survey of all namespaces.
+
+    mounts: the number of secrets engines and auth methods, by kind.
+    reported: the engines' reports, by measure and engine type.
+    incomplete_mounts: the number of mounts whose report failed.
+    finished_at, duration_s: when the survey finished (Unix time), and how long it took.
+    """
+
+    tokens: int = 0
+    leases: int = 0
+    entities: int = 0
+    namespaces: int = 0
+    mounts: Counter[Kind] = field(default_factory=Counter)
+    reported: Counter[tuple[Measure, str]] = field(default_factory=Counter)
+    incomplete_mounts: int = 0
+    finished_at: float = 0.0
+    duration_s: float = 0.0
+
+
+class UsageSurvey:
+    """Surveys the cluster when this node becomes the leader, and then at an interval.
+
+    engines: the secrets engines, by type.
+    barrier: returns the open barrier; raises Sealed.
+    interval_s: the pause between surveys; 0 disables them.
+    """
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        *,
+        engines: Mapping[str, Engine],
+        barrier: Callable[[], Barrier],
+        index: MountIndex,
+        runtime: Runtime,
+        interval_s: float,
+    ) -> None:
+        self._consensus = consensus
+        self._engines: dict[str, Any] = {name: engine for name, engine in engines.items() if hasattr(engine, "usage")}
+        self._barrier = barrier
+        self._index = index
+        self._runtime = runtime
+        self._interval_s = interval_s
+        self._latest: Usage | None = None
+        self._term = 0
+        self._due_s = 0.0
+        index.on_forget(self._forget)
+
+    @property
+    def latest(self) -> Usage | None:
+        """The latest result. Only the current leader has one, so that a sum over all nodes is the cluster's total."""
+        return self._latest if self._term == self._consensus.leader_term() else None
+
+    async def turn(self) -> float:
+        """Run a survey if one is due, and return the pause before the next check. Raises Sealed."""
+        term, started_s = self._consensus.leader_term(), self._runtime.monotonic()
+        if self._interval_s and term and (self.latest is None or started_s >= self._due_s):
+            usage = await self._survey()
+            self._barrier()  # a node that was sealed meanwhile reports nothing
+            usage.finished_at, usage.duration_s = self._runtime.wall_clock(), self._runtime.monotonic() - started_s
+            self._latest, self._term, self._due_s = usage, term, self._runtime.monotonic() + self._interval_s
+        return IDLE_S
+
+    def _forget(self) -> None:
+        self._latest = None
+
+    async def _survey(self) -> Usage:
+        tables, reader = await self._index.tables(), _PacedReader(self._consensus)
+        usage = Usage(namespaces=len(tables.scopes), leases=await self._count(reader, f"{LEASES_PREFIX}/mount"))
+        for scope, table in tables.mounts.items():
+            usage.tokens += await self._count(reader, f"{tokens_prefix(scope)}/id")
+            usage.entities += await self._count(reader, f"{identity_prefix(scope)}/entity")
+            for mount in table.mounts.values():
+                usage.mounts[mount.kind] += 1
+                if mount.kind is Kind.SECRET and mount.type in self._engines:
+                    await self._survey_mount(reader, mount.type, mount.records(scope), usage)
+        return usage
+
+    async def _survey_mount(self, reader: _PacedReader, engine_type: str, prefix: str, usage: Usage) -> None:
+        context = UsageContext(self._runtime.now(), lambda folder: self._count(reader, f"{prefix}/{folder}"))
+        view = Transaction(reader, self._barrier()).view(prefix)
+        try:
+            async for measure, amount in self._engines[engine_type].usage(context, view):
+                usage.reported[Measure(measure), engine_type] += int(amount)
+        except Unavailable:
+            raise
+        except Exception as error:  # noqa: BLE001  (a plug-in may raise anything, and its message may contain secrets)
+            # This includes Corruption: otherwise one unreadable record that nothing uses would stop each new leader.
+            usage.incomplete_mounts += 1
+            if usage.incomplete_mounts == 1:
+                log.warning("usage_report_failed", engine=engine_type, error=type(error).__name__)
+
+    async def _count(self, reader: _PacedReader, folder: str) -> int:
+        return await reader.count(self._barrier().physical(folder))
+
+
+class _PacedReader:
+    """Reads the local state, and pauses after every KEYS_PER_PAUSE keys or the equivalent in lookups."""
+
+    def __init__(self, consensus: Consensus) -> None:
+        self._consensus = consensus
+        self._spent = 0
+
+    async def get(self, key: bytes) -> Record | None:
+        await self._spend(_LOOKUP_COST)
+        return await self._consensus.get(key)
+
+    async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        await self._spend(_LOOKUP_COST * len(keys))
+        return await self._consensus.values(keys)
+
+    async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
+        page = await self._consensus.children(prefix, after, limit)
+        await self._spend(_LOOKUP_COST + sum(_LOOKUP_COST if is_folder else 1 for _, _, is_folder in page))
+        return page
+
+    async def count(self, folder: bytes) -> int:
+        """Count the records at any depth below a storage key."""
+        total, after, page_size = 0, b"", KEYS_PER_PAUSE // 4
+        while True:
+            page = await self.children(folder, after, page_size)
+            for segment, has_record, is_folder in page:
+                total += has_record + (await self.count(folder + segment) if is_folder else 0)
+            if len(page) < page_size:
+                return total
+            after = page[-1][0]
+
+    async def _spend(self, cost: int) -> None:
+        self._spent += cost
+        if self._spent >= KEYS_PER_PAUSE:
+            self._spent = 0
+            await asyncio.sleep(REST_S)

@@ -1,0 +1,186 @@
+# Prometheus alert rules for Holdfast. docs/operations/monitoring.md explains them.
+#
+# The rules assume one scrape job per cluster, with every node as a target. Test changes with
+# `promtool test rules alerts_test.yaml`.
+#
+# A counter with labels first appears with a value above 0, which increase() does not count. Rules on such counters
+# therefore also match a series that is new: `X unless X offset 5m`.
+groups:
+  - name: holdfast-availability
+    rules:
+      - alert: HoldfastNodeDown
+        expr: up == 0 and on (job, instance) last_over_time(holdfast_build_info[1d])
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped. Check the process and its network."
+      - alert: HoldfastClusterUnavailable
+        expr: |
+          count by (job) (last_over_time(holdfast_build_info[1d]) and on (job, instance) up)
+          unless on (job) (holdfast_sealed == 0 and on (job, instance) holdfast_leader_known == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} is unsealed and has a leader. Restore the quorum, then unseal."
+      - alert: HoldfastQuorumContactLost
+        expr: holdfast_quorum_contact_age_seconds > 10 and holdfast_sealed == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no contact with a quorum and will seal itself. Check the peer network."
+      - alert: HoldfastNodeSealed
+        expr: holdfast_sealed == 1 and holdfast_initialized == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is sealed. Run `holdfast operator unseal --cluster`."
+      - alert: HoldfastMemberUnhealthy
+        expr: min by (job, node_id) (holdfast_autopilot_node_healthy) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.node_id }} is unhealthy. See `holdfast operator raft autopilot state`."
+      - alert: HoldfastNoFailureTolerance
+        expr: max by (job) (holdfast_autopilot_failure_tolerance == 0 and holdfast_peers >= 3)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} loses its quorum if another voter fails. Pause maintenance."
+      - alert: HoldfastAutoUnsealFailing
+        expr: holdfast_seal_provider_healthy == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the seal provider {{ $labels.name }}. Repair it before a restart."
+
+  - name: holdfast-clients
+    rules:
+      - alert: HoldfastRateLimitRejections
+        expr: sum by (job, quota) (rate(holdfast_rate_limit_refusals_total[2m])) > 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The rate limit quota {{ $labels.quota }} rejects requests. Raise it, or limit each client separately."
+      - alert: HoldfastLeaseQuotaRejections
+        expr: |
+          sum by (job, quota) (
+            increase(holdfast_lease_quota_refusals_total[5m]) > 0
+            or (holdfast_lease_quota_refusals_total unless holdfast_lease_quota_refusals_total offset 5m)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "The lease count quota {{ $labels.quota }} rejects new leases. Raise it, or revoke leases."
+      - alert: HoldfastStagedNetworkRuleViolated
+        expr: |
+          sum by (job, rule) (
+            increase(holdfast_network_rule_refusals_total{mode="staged"}[5m]) > 0
+            or (
+              holdfast_network_rule_refusals_total{mode="staged"}
+              unless holdfast_network_rule_refusals_total{mode="staged"} offset 5m
+            )
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: "The staged network rule {{ $labels.rule }} would reject clients. See `holdfast network-rule report`."
+      - alert: HoldfastNetworkRuleRejections
+        expr: sum by (job, rule) (rate(holdfast_network_rule_refusals_total{mode="enforced"}[2m])) > 0.1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The network rule {{ $labels.rule }} rejects clients. See `holdfast network-rule report`."
+      - alert: HoldfastBreakGlassActive
+        expr: max by (job) (holdfast_break_glass_until_timestamp_seconds) > time()
+        labels: {severity: warning}
+        annotations:
+          summary: "Network rules are suspended. Correct them, then run `holdfast network-rule close`."
+      - alert: HoldfastRequestsFailing
+        expr: |
+          sum by (job) (rate(holdfast_requests_total{outcome=~"INTERNAL|UNAVAILABLE|NO_LEADER|AUDIT_FAILED|NO_SPACE|OUTCOME_UNKNOWN"}[5m]))
+          / sum by (job) (rate(holdfast_requests_total[5m])) > 0.05
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 5 % of the requests to {{ $labels.job }} fail with a server error. Check the logs."
+      - alert: HoldfastEventLoopStalls
+        expr: increase(holdfast_event_loop_stalls_total[10m]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} stalls repeatedly. The log event event_loop_stalled names the cause."
+
+  - name: holdfast-data
+    rules:
+      - alert: HoldfastDiskSpaceLow
+        expr: holdfast_disk_room_bytes < 1e9
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has less than 1 GB above its disk reserve. Free space before writes fail."
+      - alert: HoldfastAuditDeviceFailing
+        expr: |
+          sum by (job, device) (
+            increase(holdfast_audit_failures_total[5m]) > 0
+            or (holdfast_audit_failures_total unless holdfast_audit_failures_total offset 5m)
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "The audit device {{ $labels.device }} is failing. Requests fail if no device records them."
+      - alert: HoldfastReplicasDiffer
+        expr: max by (job) (holdfast_state_differing) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The state of a member of {{ $labels.job }} differs from the leader's. Replace that member's data."
+      - alert: HoldfastSnapshotsFailing
+        expr: sum by (job) (increase(holdfast_snapshot_failures_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A scheduled snapshot of {{ $labels.job }} failed in the last hour. Check the snapshot target."
+      - alert: HoldfastBackgroundJobFailing
+        expr: sum by (job, work) (increase(holdfast_leader_work_failures_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The background job {{ $labels.work }} keeps failing. See the log event leader_work_failed."
+      - alert: HoldfastReplicationBehind
+        expr: |
+          max by (job, secondary) (holdfast_replication_secondary_connected) == 0
+          or min by (job, secondary) (holdfast_replication_secondary_lag_seconds) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The secondary {{ $labels.secondary }} is disconnected or over a minute behind. Check its network."
+      - alert: HoldfastPromotionCheckFailing
+        expr: min by (job) (holdfast_replication_check_passed) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The secondary {{ $labels.job }} fails its readiness check, so a promotion may not work."
+
+  - name: holdfast-credentials
+    rules:
+      - alert: HoldfastNodeCertificateExpiring
+        expr: holdfast_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} expires within 14 days. Renew it."
+      - alert: HoldfastPkiCertificatesExpiring
+        expr: max by (job) (holdfast_pki_certificates_expiring + holdfast_pki_certificates_expired) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "PKI issuers or managed certificates have expired or expire within 30 days. Renew or delete them."
+      - alert: HoldfastRotationsFailing
+        expr: max by (job) (holdfast_rotations_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled rotations are failing. See the log events that end in rotation_failed or renewal_failed."
+      - alert: HoldfastLeasesNotRevoked
+        expr: max by (job) (holdfast_lease_revocation_overdue_seconds > 600 or holdfast_leases_irrevocable > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Expired leases are not being revoked, so their credentials may still work. Check the external system."
+      - alert: HoldfastUsageGaugesIncomplete
+        expr: max by (job) (holdfast_usage_incomplete_mounts) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The usage gauges omit mounts that cannot be read. See the log event usage_report_failed."

@@ -1,0 +1,173 @@
+"""The survey behind the usage gauges: what it counts, when it runs, and that it leaves the event loop to requests."""
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import msgspec
+import pytest
+from support.core_node import CoreNode
+
+from holdfast.core.background import usage as survey_module
+from holdfast.core.background.mount_index import MountIndex
+from holdfast.core.background.usage import KEYS_PER_PAUSE, Usage, UsageSurvey
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import Kind, mount_table
+from holdfast.core.plugin import records
+from holdfast.core.plugin.conformance.leasing import LeaseEngine
+from holdfast.core.plugin.usage import Measure
+from holdfast.engines.aws.engine import AwsEngine
+from holdfast.engines.aws.records import StaticRole as AwsRole
+from holdfast.engines.kv.engine import KvEngine
+from holdfast.engines.kv.rotation import Rotation
+from holdfast.engines.pki.engine import PkiEngine
+from holdfast.engines.pki.managed import store
+from holdfast.storage.transaction import Transaction
+
+DAY_S = 86_400
+
+
+class Rig:
+    def __init__(self, *engines: Any, interval_s: float = 600) -> None:
+        self.node = node = CoreNode(engines=engines)
+        self.index = MountIndex(node.consensus, node.open_barrier)
+        self.survey = UsageSurvey(
+            node.consensus,
+            engines={engine.type: engine for engine in (KvEngine(), *engines)},
+            barrier=node.open_barrier,
+            index=self.index,
+            runtime=node.runtime,
+            interval_s=interval_s,
+        )
+
+    async def usage(self, after_s: float = 600) -> Usage:
+        self.node.time += after_s
+        await self.survey.turn()
+        assert self.survey.latest is not None
+        return self.survey.latest
+
+    async def open_mount(self, path: str) -> tuple[Transaction, Any]:
+        txn = Transaction(self.node.consensus, self.node.barrier)
+        return txn, txn.view((await mount_table(txn, ROOT)).mounts[path].records(ROOT))
+
+    async def commit(self, txn: Transaction) -> None:
+        await self.node.consensus.propose(txn.batch(), timeout_s=1)
+
+
+async def test_all_namespaces_are_counted() -> None:
+    rig = Rig(LeaseEngine())
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    for namespace in ("", "team"):
+        for path, data in {
+            "sys/mounts/v1": {"type": "kv", "options": {"version": "1"}},
+            "sys/mounts/v2": {"type": "kv", "local": True},
+            "sys/mounts/leasing": {"type": "leasing"},
+            "sys/auth/userpass": {"type": "userpass"},
+            "leasing/config/a": {},
+            "v1/a": {"key": "value"},
+            **{f"v2/data/{name}": {"data": {"key": "value"}} for name in ("a", "a/b", "c/d/e")},
+            "identity/entity": {"name": "amy"},
+            "auth/token/create": {},
+        }.items():
+            await node.ask("update", path, data, namespace=namespace)
+        await node.ask("read", "leasing/creds/a", namespace=namespace)
+    usage = await rig.usage()
+    assert (usage.tokens, usage.leases, usage.entities, usage.namespaces) == (3, 2, 2, 2)
+    assert (usage.reported[Measure.SECRETS, "kv"], usage.mounts[Kind.AUTH]) == (8, 2)
+
+    await node.ask("delete", "sys/mounts/v2")
+    assert await rig.usage(599) is usage, "not due yet"
+    assert (await rig.usage(1)).reported[Measure.SECRETS, "kv"] == 5
+
+
+async def test_only_an_unsealed_leader_has_a_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig, disabled = Rig(), Rig(interval_s=0)
+    for each in (rig, disabled):
+        await each.node.bootstrap()
+        await each.survey.turn()
+    assert (rig.survey.latest is not None, disabled.survey.latest) == (True, None)
+    rig.index.forget()  # as when the node is sealed
+    assert rig.survey.latest is None
+    await rig.usage(0)
+    monkeypatch.setattr(rig.node.consensus, "leader_term", lambda: 0)
+    await rig.survey.turn()
+    assert rig.survey.latest is None
+
+
+async def test_certificates_that_need_attention_are_counted() -> None:
+    rig = Rig(PkiEngine())
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+    await node.ask("update", "pki/root/generate/internal", {"common_name": "ca", "key_type": "ec", "ttl": "2400h"})
+    for name, renewal in (("manual", {"renewed_at_percent": 0}), ("automatic", {"renewed_days_before": 1})):
+        policy = {"subject": "CN=a", "issuer": "self", "key_type": "ec", "months": 2, **renewal}
+        await node.ask("update", f"pki/managed/certificates/{name}", policy)
+
+    async def counts(after_days: int) -> list[int]:
+        reported = (await rig.usage(after_days * DAY_S + 600)).reported
+        measures = Measure.EXPIRING_CERTIFICATES, Measure.EXPIRED_CERTIFICATES, Measure.FAILING_ROTATIONS
+        return [reported[measure, "pki"] for measure in measures]
+
+    assert await counts(0) == [0, 0, 0]
+    assert await counts(40) == [1, 0, 0]
+    txn, view = await rig.open_mount("pki/")
+    before = await store.find(view, "automatic")
+    store.save(view, "automatic", before, msgspec.structs.replace(before, failed="the role was deleted"))
+    await rig.commit(txn)
+    assert await counts(0) == [2, 0, 1]
+    assert await counts(40) == [1, 2, 1]
+
+
+async def test_failing_rotations_are_counted() -> None:
+    rig = Rig(AwsEngine())
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/mounts/aws", {"type": "aws"})
+    for tries in (0, 1, 5):
+        txn, view = await rig.open_mount("secret/")
+        records.save(view, f"rotation/{tries}", Rotation(path="a", known_as="a", rotator="default", tries=tries))
+        await rig.commit(txn)
+        txn, view = await rig.open_mount("aws/")
+        records.save(view, f"static-roles/{tries}", AwsRole(username="amy", tries=tries))
+        await rig.commit(txn)
+    reported = (await rig.usage()).reported
+    assert [reported[Measure.FAILING_ROTATIONS, engine] for engine in ("kv", "aws")] == [2, 2]
+
+
+async def test_an_unreadable_mount_does_not_hide_the_others() -> None:
+    class Broken(LeaseEngine):
+        async def usage(self, context: Any, view: Any) -> AsyncIterator[tuple[Measure, int]]:
+            yield "not a measure", 1
+
+    rig = Rig(Broken())
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/mounts/broken", {"type": "leasing"})
+    await node.ask("update", "secret/data/a", {"data": {"key": "value"}})
+    txn, view = await rig.open_mount("secret/")
+    view.put("rotation/damaged", b"\xc1")
+    await rig.commit(txn)
+    usage = await rig.usage()
+    assert (usage.incomplete_mounts, usage.reported[Measure.SECRETS, "kv"]) == (2, 1)
+
+
+async def test_secrets_are_counted_in_short_steps_without_decryption(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = Rig()
+    node = await rig.node.bootstrap()
+    txn, view = await rig.open_mount("secret/")
+    for number in range(1500):
+        view.put(f"meta/flat/{number}" if number % 5 else f"meta/{number}/nested", b"not readable as a secret")
+    await rig.commit(txn)
+    await rig.index.tables()
+    steps, children = [0], node.consensus.children
+
+    async def counting(*arguments: Any) -> Any:
+        page = await children(*arguments)
+        steps[-1] += 1 + len(page)
+        return page
+
+    async def pause(_seconds: float) -> None:
+        steps.append(0)
+
+    monkeypatch.setattr(node.consensus, "children", counting)
+    monkeypatch.setattr(survey_module, "asyncio", type("Asyncio", (), {"sleep": staticmethod(pause)}))
+    assert (await rig.usage()).reported[Measure.SECRETS, "kv"] == 1500
+    assert max(steps) <= 1.25 * KEYS_PER_PAUSE < sum(steps) / 2
