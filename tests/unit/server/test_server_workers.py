@@ -1,0 +1,410 @@
+"""A worker's request path against a main process's, over a real link in one event loop."""
+
+import asyncio
+import json
+import mmap
+import secrets
+from pathlib import Path
+
+import pytest
+from support.core_node import request_id
+from support.local_consensus import Fault
+from support.worker_rig import WorkerRig, worker_rig
+
+from holdfast.client.cli.audit_chain import Chains
+from holdfast.cluster.raft.consensus import Role
+from holdfast.cluster.runtime import Runtime
+from holdfast.common.clock import elapsed_s
+from holdfast.core.plugin import Operation
+from holdfast.core.request import Consistency
+from holdfast.engines.kv.engine import KvEngine
+from holdfast.engines.pki import PkiEngine
+from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.interceptor import Entry, Interceptor
+from holdfast.gateways.common.usage import Usage
+from holdfast.proto.errors import (
+    AuditFailed,
+    NoLeader,
+    NoSpace,
+    NotFound,
+    Overloaded,
+    PermissionDenied,
+    Sealed,
+    Unauthenticated,
+    Unavailable,
+)
+from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.workers.metrics import WorkerMetrics, snapshot
+from holdfast.server.workers.routes import ROUTES, worker_engines
+from holdfast.storage.batch import Batch, Precondition, Put
+
+SECRET = "secret/data/db"
+
+
+def value(content: object) -> dict[str, object]:
+    return {"data": {"value": content}}
+
+
+async def read(asker, path: str = SECRET, **more) -> object:
+    return (await asker.ask("read", path, **more))["data"]["value"]
+
+
+async def turns(count: int = 50) -> None:
+    """Let the messages in flight arrive and be handled."""
+    for _ in range(count):
+        await asyncio.sleep(0)
+
+
+def paths(rig: WorkerRig) -> list[str]:
+    return [request.path for request in rig.handed_over]
+
+
+async def test_workers_read_and_write_secrets_without_the_request_path_of_the_main_process() -> None:
+    async with worker_rig() as rig:
+        first, second = rig.workers
+        await first.ask("update", SECRET, value(1))
+        assert [await read(second) for _ in range(3)] == [1] * 3
+        assert await second.ask("list", "secret/metadata") == {"keys": ["db"]}
+        assert (await second.ask("read", "auth/token/lookup-self"))["policies"] == ["root"]
+        assert not rig.handed_over
+
+
+@pytest.mark.parametrize("consistency", list(Consistency))
+async def test_a_read_waits_for_changes_that_are_on_their_way_to_the_worker(consistency: Consistency) -> None:
+    async with worker_rig() as rig:
+        worker = rig.workers[0]
+        await worker.ask("update", SECRET, value(1))
+        for _ in range(3):  # until the response is cached
+            await read(worker)
+        worker.inbound.pause_reading()
+        await rig.node.ask("update", SECRET, value(2))
+        reading = asyncio.create_task(read(worker, consistency=consistency))
+        await turns()
+        assert not reading.done()
+        worker.inbound.resume_reading()
+        assert await reading == 2
+
+
+async def test_a_read_does_not_share_a_barrier_that_was_sent_before_it_arrived() -> None:
+    async with worker_rig() as rig:
+        worker, consensus = rig.workers[0], rig.node.consensus
+        await worker.ask("update", SECRET, value(1))
+        barriers: list[asyncio.Event] = []
+
+        async def read_barrier(*, timeout_s: float) -> None:
+            barriers.append(asyncio.Event())
+            await barriers[-1].wait()
+
+        consensus.read_barrier = read_barrier
+        early = [asyncio.create_task(read(worker)) for _ in range(3)]
+        await turns()
+        late = asyncio.create_task(read(worker))
+        await turns()
+        barriers[0].set()
+        assert await asyncio.gather(*early) == [1] * 3
+        await turns()
+        assert (len(barriers), late.done()) == (2, False)
+        barriers[1].set()
+        await late
+
+
+async def test_a_worker_serves_no_cached_read_while_its_node_may_not() -> None:
+    def refuse() -> None:
+        raise Unavailable("this cluster is a DR secondary")
+
+    async with worker_rig() as rig:
+        worker, node = rig.workers[0], rig.node
+        await worker.ask("update", SECRET, value(1))
+        await read(worker)
+        node.consensus.set_role(Role.CANDIDATE)
+        with pytest.raises(NoLeader):
+            await read(worker, timeout_s=0.01)
+        assert await read(worker, consistency=Consistency.STALE) == 1
+        node.consensus.set_role(Role.LEADER)
+        node.core.stop_serving(refuse, None)
+        for request in (("read", SECRET), ("update", SECRET, value(2))):
+            with pytest.raises(Unavailable, match="DR secondary"):
+                await worker.ask(*request)
+        node.core.stop_serving(None, None)
+        assert await read(worker) == 1
+        node.sealed = True
+        with pytest.raises(Sealed):
+            await read(worker, consistency=Consistency.STALE)
+
+
+async def test_a_restore_empties_the_caches_of_the_workers() -> None:
+    async with worker_rig() as rig:
+        worker, node = rig.workers[0], rig.node
+        await worker.ask("update", SECRET, value("saved"))
+        saved = dict(node.consensus.records)
+        await worker.ask("update", SECRET, value("newer"))
+        assert await read(worker) == "newer"
+        node.consensus.restore(saved)
+        node.core.forget()
+        assert await read(worker) == "saved"
+
+
+async def test_a_sealed_worker_has_no_keys() -> None:
+    async with worker_rig() as rig:
+        worker = rig.workers[0]
+        await worker.ask("update", SECRET, value(1))
+        barrier = worker.core.main.barrier()
+        worker.core.seal("test")
+        with pytest.raises(Sealed):
+            barrier.physical("shared/a")
+        with pytest.raises(Sealed):
+            await read(worker)
+
+
+async def test_a_write_conflicts_with_a_revocation_that_the_worker_has_not_heard_of() -> None:
+    async with worker_rig() as rig:
+        worker, node = rig.workers[0], rig.node
+        token = await node.token_by("auth/token/create")
+        for _ in range(2):  # the token and the decision are cached
+            await worker.ask("update", SECRET, value(1), token=token)
+        node.before_write(lambda: node.ask("update", "auth/token/revoke", {"token": token}))
+        with pytest.raises(Unauthenticated):
+            await worker.ask("update", SECRET, value(2), token=token)
+        assert await read(node) == 1
+
+
+async def test_contended_writes_queue_in_the_main_process_and_none_fails() -> None:
+    async with worker_rig() as rig:
+        writes = [asker.ask("update", SECRET, value(1)) for asker in [*rig.workers, rig.node] * 30]
+        assert sorted(written["version"] for written in await asyncio.gather(*writes)) == list(range(1, 91))
+
+
+async def test_a_worker_does_not_overtake_a_write_that_holds_the_lock_of_the_object() -> None:
+    async with worker_rig() as rig:
+        overtaking: list[asyncio.Task] = []
+
+        async def write_in_worker() -> None:
+            overtaking.append(asyncio.create_task(rig.workers[0].ask("update", SECRET, value("second"))))
+            await turns(500)
+
+        rig.node.before_write(write_in_worker)
+        assert (await rig.node.ask("update", SECRET, value("first")))["version"] == 1
+        assert (await overtaking[0])["version"] == 2
+
+
+@pytest.mark.parametrize("fault", [Fault.LOST_REPLY, Fault.LOST_PROPOSAL, Fault.NOT_LEADER])
+async def test_a_write_is_applied_once_across_a_leader_change(fault: Fault) -> None:
+    async with worker_rig() as rig:
+        rig.node.consensus.fail_next(fault)
+        assert (await rig.workers[0].ask("update", SECRET, value(1), node_retries=True))["version"] == 1
+        assert (await rig.node.ask("read", "secret/metadata/db"))["current_version"] == 1
+
+
+async def test_a_retry_at_another_worker_gets_the_first_response() -> None:
+    async with worker_rig() as rig:
+        first, second = rig.workers
+        written = await first.ask("update", SECRET, value(1), request_id=request_id(1))
+        for age_ms in (0, 5):
+            assert await second.ask("update", SECRET, value(1), request_id=request_id(1, age_ms=age_ms)) == written
+        assert [request.request_id.age_ms for request in rig.handed_over] == [5]
+
+
+async def test_a_batch_that_waited_past_its_deadline_is_not_proposed() -> None:
+    async with worker_rig() as rig:
+        with pytest.raises(Unavailable, match="deadline passed"):
+            await rig.workers[0].link.call("commit", b"\x90", "", elapsed_s() - 1, 0)
+        assert not rig.node.consensus.proposed
+
+
+async def test_a_worker_stores_nothing_when_the_disk_is_full() -> None:
+    def full() -> None:
+        raise NoSpace("the disk is full")
+
+    async with worker_rig(check_disk_space=full) as rig:
+        with pytest.raises(NoSpace):
+            await rig.workers[0].ask("update", SECRET, value(1))
+
+
+async def test_a_worker_follows_a_key_rotation_and_its_encryptions_are_counted() -> None:
+    async with worker_rig() as rig:
+        worker, node = rig.workers[0], rig.node
+        await worker.ask("update", SECRET, value(1))
+        revision = node.consensus.apply(Batch(puts=(Put(b"\x00keyring", b"rotated"),))).revision
+        node.barrier.adopt(node.barrier.keyring.rotated(secrets.token_bytes), Precondition(b"\x00keyring", revision))
+        await node.ask("update", SECRET, value(2))
+        assert await read(worker) == 2
+        before = node.barrier.encryptions
+        await worker.ask("update", SECRET, value(3))
+        batch = node.consensus.proposed[-1]
+        assert node.barrier.fence in batch.preconditions
+        assert node.barrier.encryptions - before == len(batch.puts) > 0
+        assert not rig.handed_over
+
+
+async def test_a_route_that_is_not_listed_is_served_by_the_main_process() -> None:
+    async with worker_rig() as rig:
+        worker = rig.workers[0]
+        await worker.ask("update", SECRET, value(1))
+        await worker.ask("update", "sys/auth/approle", {"type": "approle"})
+        await worker.ask("update", "auth/approle/role/app", {})
+        await worker.ask("read", "secret/config")
+        await worker.ask("delete", SECRET)
+        with pytest.raises(NotFound):
+            await worker.ask("read", "nowhere/x")
+        assert paths(rig) == ["sys/auth/approle", "auth/approle/role/app", "secret/config", SECRET, "nowhere/x"]
+
+
+def test_every_listed_route_exists_and_is_neither_a_login_nor_a_call_to_another_server() -> None:
+    engines = [*worker_engines(hsm=False).values(), KvEngine().variant({"version": "1"})]
+    specs = {(engine.type, spec.pattern): spec for engine in engines for spec in engine.paths()}
+    for engine, routes in ROUTES.items():
+        for pattern, operations in routes.items() if engine != "auth/token" else ():
+            spec = specs[engine, pattern]
+            declared = [each for operation, each in spec.operations.items() if operation in operations]
+            assert declared
+            assert not spec.unauthenticated
+            assert not any(each.alias or each.action or each.asks_outside for each in declared), pattern
+    assert worker_engines(hsm=True).keys().isdisjoint({"transit", "pki"})
+    assert Operation.DELETE not in ROUTES["kv"]["data/{path...}"]
+
+
+async def test_a_certificate_is_issued_by_a_worker_unless_it_has_a_lease() -> None:
+    async with worker_rig(engines=[PkiEngine()]) as rig:
+        worker, node = rig.workers[0], rig.node
+        await node.ask("update", "sys/mounts/pki", {"type": "pki"})
+        await node.ask("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "9h"})
+        for role, leased in (("plain", False), ("leased", True)):
+            settings = {"allow_any_name": True, "key_type": "ec", "ttl": "1h", "generate_lease": leased}
+            await node.ask("update", f"pki/roles/{role}", settings)
+            issued = await worker.core.handle(node.request("update", f"pki/issue/{role}", {"common_name": "a.test"}))
+            assert bool(issued.lease_id) is leased
+        assert paths(rig) == ["pki/issue/leased"]
+
+
+async def test_use_limits_and_mfa_are_left_to_the_main_process() -> None:
+    async with worker_rig() as rig:
+        worker, node = rig.workers[0], rig.node
+        await node.ask("update", SECRET, value(1))
+        assert await read(worker, token=await node.token_by("auth/token/create", {"num_uses": 2})) == 1
+        policy = 'path "secret/*" { capabilities = ["read"] mfa_methods = ["phone"] }'
+        await node.ask("update", "sys/policies/acl/mfa", {"policy": policy})
+        with pytest.raises(PermissionDenied):
+            await read(worker, token=await node.token_by("auth/token/create", {"policies": ["mfa"]}))
+        assert paths(rig) == [SECRET] * 2
+
+
+async def test_a_rate_limit_counts_each_request_once_for_the_whole_node() -> None:
+    async with worker_rig() as rig:
+        first, second = rig.workers
+        await rig.node.ask("update", SECRET, value(1))
+        await rig.node.ask("update", "sys/quotas/rate-limit/q", {"rate": 4, "interval": "1h"})
+        await read(first)
+        await read(second)
+        await first.ask("read", "secret/config")  # handed over
+        await read(rig.node)
+        for asker in (first, second, rig.node):
+            with pytest.raises(Overloaded):
+                await read(asker)
+
+
+async def test_the_network_rule_report_counts_the_denials_of_all_workers() -> None:
+    inside, outside = {"remote_address": "10.0.0.1:1"}, {"remote_address": "192.0.2.1:1"}
+    async with worker_rig() as rig:
+        await rig.node.ask("update", SECRET, value(1))
+        await rig.node.ask("update", "sys/network-rules/rule/r", {"path": "secret/", "cidrs": ["10.0.0.0/8"]}, **inside)
+        for worker in rig.workers:
+            assert await read(worker, **inside) == 1
+            with pytest.raises(PermissionDenied):
+                await read(worker, **outside)
+        report = await rig.node.ask("read", "sys/network-rules/report", **inside)
+        assert '"count": 2' in json.dumps(report)
+
+
+async def enable_audit(rig: WorkerRig, file_path: object) -> None:
+    await rig.node.ask("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(file_path)}})
+
+
+def verify(*files: Path) -> Chains:
+    chains = Chains()
+    for file in files:
+        chains.read(file)
+    chains.finish()
+    return chains
+
+
+async def test_a_missing_or_truncated_worker_chain_is_detected(tmp_path: Path) -> None:
+    main, first, second = (tmp_path / f"audit{name}.log" for name in ("", ".worker-1", ".worker-2"))
+    async with worker_rig() as rig:
+        await enable_audit(rig, main)
+        for worker in rig.workers:
+            await worker.ask("update", SECRET, value(1))
+        await rig.node.ask("delete", "sys/audit/file")  # the workers end their chains without another request
+        await rig.node.ask("read", "sys/audit")
+        await rig.audit.close()
+    complete = verify(main, first, second)
+    assert (complete.problems, list(complete.worker_chains.values())) == ([], [3, 3])
+    assert ["none of its lines" in problem for problem in verify(main, first).problems] == [True]
+    second.write_text("".join(second.read_text().splitlines(keepends=True)[:-1]))
+    assert ["recorded 3 lines" in problem for problem in verify(main, first, second).problems] == [True]
+
+
+async def test_a_worker_serves_nothing_until_the_node_has_recorded_its_chain(tmp_path: Path) -> None:
+    async with worker_rig() as rig:
+        await rig.node.ask("update", SECRET, value(1))
+        await enable_audit(rig, tmp_path / "audit.log")
+        (tmp_path / "audit.log").unlink()
+        (tmp_path / "audit.log").mkdir()
+        with pytest.raises(AuditFailed):
+            await read(rig.workers[0])
+
+
+async def test_only_the_main_process_writes_audit_entries_to_standard_output(capfd) -> None:
+    async with worker_rig() as rig:
+        await enable_audit(rig, "stdout")
+        capfd.readouterr()
+        for worker in rig.workers:
+            await worker.ask("update", SECRET, value(1))
+    chains = [json.loads(line)["chain"] for line in capfd.readouterr().out.splitlines()]
+    assert [chain["seq"] for chain in chains] == [1, 2, 3, 4]
+    assert len({chain["id"] for chain in chains}) == 1
+
+
+async def test_the_limit_on_requests_in_flight_counts_all_processes() -> None:
+    memory, meter, release = (
+        memoryview(mmap.mmap(-1, Usage.shared_bytes(2))),
+        Metrics(version="0").calls,
+        asyncio.Event(),
+    )
+    first, second = (
+        Interceptor(meter=meter, runtime=Runtime(), in_flight_max=2, usage=Usage.shared(memory, own)) for own in (0, 1)
+    )
+
+    def call(interceptor: Interceptor) -> asyncio.Task:
+        def metadata(_source: None, call_id: str) -> Call:
+            return Call(id=call_id, token="", remote_address="", timeout_s=30)
+
+        return asyncio.create_task(
+            interceptor.serve(Entry(name="call"), metadata, None, lambda *_: release.wait(), None)
+        )
+
+    admitted = [call(first), call(second)]
+    await turns()
+    rejected = call(second)
+    await turns()
+    release.set()
+    with pytest.raises(Overloaded):
+        await rejected
+    await asyncio.gather(*admitted)
+    assert first.in_flight == 0
+
+
+def test_metrics_are_summed_and_keep_the_counts_of_exited_workers() -> None:
+    main, worker, merged = Metrics(version="0"), Metrics(version="0"), WorkerMetrics()
+    main.add_workers(lambda: asyncio.sleep(0), merged.merge)
+    main.calls.call_done("shared", "OK", 0.001)
+    for method in ("shared", "own"):
+        worker.calls.call_done(method, "OK", 0.001)
+    worker.request_shed("lane")
+    for number in (1, 2):
+        merged.update(number, snapshot(worker.families()))
+    merged.exited(2)
+    for _ in range(2):  # a scrape changes nothing
+        lines = main.exposition().decode().splitlines()
+        assert 'holdfast_requests_total{method="shared",outcome="OK"} 3.0' in lines
+        assert 'holdfast_request_seconds_count{method="own"} 2.0' in lines
+        assert 'holdfast_requests_shed_total{lane="lane"} 2.0' in lines
