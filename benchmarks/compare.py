@@ -81,10 +81,11 @@ def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say)
 def _round(server: Server, workload: Workload, plan: Plan, seconds: float, chance: Random) -> Round:
     pids = () if workload.local else server.pids()
     with workload.ready(server, plan, chance) as go:
-        threads_before, before_s = threads_s(pids), cpu_s(pids)
+        threads_before, before_s = threads_s(pids), {pid: cpu_s([pid]) for pid in pids}
         done = go(seconds)
-        used_s, threads = cpu_s(pids) - before_s, threads_s(pids)
+        used_s, threads = {pid: cpu_s([pid]) - before_s[pid] for pid in pids}, threads_s(pids)
     if not pids:
         return Round(done, None, None)
     busiest_s = max((after_s - threads_before.get(thread, 0.0) for thread, after_s in threads.items()), default=None)
-    return Round(done, used_s, resident_mib(pids), busiest_s)
+    loop_s, node = max((threads[pid] - threads_before[pid], pid) for pid in pids)
+    return Round(done, sum(used_s.values()), resident_mib(pids), busiest_s, loop_s, used_s[node])

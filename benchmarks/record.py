@@ -22,12 +22,15 @@ class Round:
 
     server_cpu_s, resident_mib: totals over the server's processes, or None if the processes are unknown.
     thread_cpu_s: the CPU time of the busiest thread.
+    loop_cpu_s, node_cpu_s: the CPU time of the busiest main thread, which runs Raft in Holdfast, and of its whole node.
     """
 
     done: LoadResult
     server_cpu_s: float | None
     resident_mib: float | None
     thread_cpu_s: float | None = None
+    loop_cpu_s: float | None = None
+    node_cpu_s: float | None = None
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
         """Return the server CPU microseconds per operation, after subtracting `at_rest` CPU seconds per second."""
@@ -61,6 +64,18 @@ class Series:
             if rounds
             else None
         )
+
+    @property
+    def loop_us(self) -> float | None:
+        """The CPU microseconds per operation of the busiest main thread."""
+        figures = [r.loop_cpu_s / r.done.operations for r in self.rounds if r.loop_cpu_s and r.done.operations]
+        return median(figures) * 1e6 if figures else None
+
+    @property
+    def loop_share(self) -> float | None:
+        """The busiest main thread's share of the CPU time of its node, including the node's worker processes."""
+        figures = [r.loop_cpu_s / r.node_cpu_s for r in self.rounds if r.loop_cpu_s and r.node_cpu_s]
+        return median(figures) if figures else None
 
     @property
     def secrets_per_cpu_s(self) -> float | None:

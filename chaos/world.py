@@ -47,6 +47,10 @@ class Node(Protocol):
         """The process id as the harness sees it, or None if the node is not running."""
 
     @property
+    def worker_pids(self) -> list[int]:
+        """The process ids of the node's workers."""
+
+    @property
     def running(self) -> bool:
         """Whether the process is alive, even if paused."""
 

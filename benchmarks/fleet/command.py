@@ -58,6 +58,12 @@ _HTTP2_CONNECTIONS = 8
     help="The number of additional secrets in the folder that is listed.",
 )
 @click.option("--nodes", default=3, type=_COUNT, help="The number of nodes in each cluster.")
+@click.option(
+    "--workers",
+    default=0,
+    type=click.IntRange(0),
+    help="Also start Holdfast with this many worker processes per node, and compare it with the first server.",
+)
 @click.option("--rounds", default=3, type=_COUNT, help="The number of rounds per server.")
 @click.option("--seconds", default=2.0, help="The length of a round. A warm-up of half this length comes first.")
 @click.option("--in-flight", default=48, type=_COUNT, help="The number of in-flight requests.")
@@ -75,6 +81,7 @@ def fleet(
     secrets: int,
     listed: int,
     nodes: int,
+    workers: int,
     rounds: int,
     seconds: float,
     in_flight: int,
@@ -93,6 +100,7 @@ def fleet(
       holdfast-bench fleet --write benchmarks/RESULTS.md
       holdfast-bench fleet get-fleet renew --tokens 5000 --secrets 20000
       holdfast-bench fleet get-fleet --server holdfast --rounds 30 --seconds 30
+      holdfast-bench fleet get get-all-tokens put --server holdfast --workers 2
     """
     size = FleetSize(tokens, policies, secrets, listed)
     plan = Plan(rounds, seconds, seconds / 2, in_flight, 0.0, _HTTP2_CONNECTIONS, seed)
@@ -106,6 +114,8 @@ def fleet(
         try:
             fleet_targets = targets.read(targets_file, targets.FLEET)
             clusters = [_start(stack, spec, Path(folder) / str(n), nodes) for n, spec in enumerate(specs)]
+            if workers:
+                clusters.append(_start(stack, "holdfast", Path(folder) / "workers", nodes, workers))
             servers, series = _measure(_load(threads, clusters, size, seed), names or list(WORKLOADS), plan)
         except (targets.TargetsError, ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
@@ -119,7 +129,7 @@ def fleet(
         results_page.write(page_file, results_page.read(page_file), section)
 
 
-def _start(stack: contextlib.ExitStack, text: str, folder: Path, nodes: int) -> HttpCluster:
+def _start(stack: contextlib.ExitStack, text: str, folder: Path, nodes: int, workers: int = 0) -> HttpCluster:
     spec = parse(text)
     if spec.address:
         raise ServerError("the fleet benchmark starts its own servers: use holdfast, holdfast@COMMIT or vault")
@@ -127,7 +137,7 @@ def _start(stack: contextlib.ExitStack, text: str, folder: Path, nodes: int) -> 
         started = (
             StartedVault(folder, nodes, bulk_load=True)
             if spec.kind == "vault"
-            else StartedHoldfast(folder, nodes, spec.commit, bulk_load=True)
+            else StartedHoldfast(folder, nodes, spec.commit, bulk_load=True, workers=workers)
         )
         stack.callback(started.close)
         return HttpCluster(started)

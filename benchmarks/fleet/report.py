@@ -11,6 +11,7 @@ from holdfast.benchmarks.fleet.workloads import WORKLOADS
 from holdfast.benchmarks.record import Comparison, Series
 from holdfast.benchmarks.report import format_commit, format_failures, format_whole
 from holdfast.benchmarks.results_page import FLEET_HEADING
+from holdfast.benchmarks.servers.holdfast import WITH_WORKERS
 
 
 def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[targets.Verdict]) -> str:
@@ -36,6 +37,7 @@ def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[ta
                 ["server", "operations", "failed requests", "elections", "MiB of all nodes, without mapped files"],
                 [_server_row(run, name) for name in names],
             ),
+            *_workers_section(run, workloads),
             *format_failures(run),
             "",
             targets.markdown(verdicts),
@@ -53,6 +55,21 @@ def _workload_row(run: Comparison, workload: str) -> list[str]:
     ratios = [run.cpu_ratios(first, other) if first and other else [] for other in others]
     spreads = [f"**{median(each):.2f}** ({min(each):.2f}, {max(each):.2f})" if each else "-" for each in ratios]
     return [workload, *figures, *spreads, WORKLOADS[workload].summary]
+
+
+def _workers_section(run: Comparison, workloads: Sequence[str]) -> list[str]:
+    """Return a table of what workers take off the Raft loop and add in total; nothing for a run without workers."""
+    single, parallel = run.servers[0].name, run.servers[-1].name
+    if not parallel.endswith(WITH_WORKERS):
+        return []
+    rows = []
+    for workload in workloads:
+        without, with_workers = run.of(workload, single), run.of(workload, parallel)
+        if without and with_workers and (ratios := run.cpu_ratios(with_workers, without)):
+            loops = [f"{format_whole(each.loop_us)} ({each.loop_share or 0:.0%})" for each in (without, with_workers)]
+            rows.append([workload, *loops, f"{median(ratios) - 1:+.0%}"])
+    columns = [f"{name}: main loop µs (share of its node)" for name in (single, parallel)]
+    return ["", *_table(["workload", *columns, "CPU time added by workers"], rows)]
 
 
 def _figures(series: Series | None) -> list[str]:

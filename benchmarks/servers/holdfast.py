@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 from holdfast.benchmarks.servers import checkout
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.fixtures import prepare
@@ -23,6 +25,9 @@ from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalClusterError
 from holdfast.client.results import LogicalResponse
+
+WITH_WORKERS = "+workers"
+"""The suffix of the name of a cluster whose nodes have worker processes."""
 
 _ELECTED_S = 30.0
 _RESTARTED_S = 300.0
@@ -77,12 +82,19 @@ class Holdfast:
 class StartedHoldfast(Holdfast):
     """A loopback cluster that is stopped after the benchmark. `admin` is a client configuration with the root token."""
 
-    def __init__(self, folder: Path, nodes: int, ref: str = "", *, bulk_load: bool = False) -> None:
-        """Start the nodes, from the commit `ref` if it is given. bulk_load: the caller calls `finish_setup` later."""
-        name = f"holdfast@{ref}" if ref else "holdfast"
+    def __init__(self, folder: Path, nodes: int, ref: str = "", *, bulk_load: bool = False, workers: int = 0) -> None:
+        """Start the nodes, from the commit `ref` if it is given.
+
+        bulk_load: the caller calls `finish_setup` later. workers: the number of worker processes of each node.
+        """
+        name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
         folder.mkdir(parents=True)
         self._folder = folder
         self.cluster = _create_cluster(folder, nodes, ref)
+        for node in self.cluster.nodes if workers else ():
+            node.config_file.write_text(
+                yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | {"workers": workers})
+            )
         try:
             self.cluster.start()
             self.cluster.wait_listening()
@@ -90,6 +102,7 @@ class StartedHoldfast(Holdfast):
             self.shares, self.root_token = keys.shares, keys.root_token
             self._unseal()
             self.restart()  # a leader wipes freed memory for 30 s after it generates keys
+            self.cluster.wait_for_workers()
             self.admin = ClientConfig(
                 addresses=self.cluster.addresses, ca_file=self.cluster.ca_file, token=keys.root_token, timeout_s=120
             )

@@ -18,6 +18,7 @@ from mutants import (
     seal,
     secondaries,
     snapshots,
+    workers,
 )
 from mutants.mutant import Mutant
 
@@ -39,4 +40,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *keys.MUTANTS,
     *secondaries.MUTANTS,
     *failover.MUTANTS,
+    *workers.MUTANTS,
 )

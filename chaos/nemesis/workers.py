@@ -1,0 +1,60 @@
+"""Faults of a node's worker processes. The scenario must configure `workers`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+
+from holdfast.chaos.metrics import scrape
+from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
+from holdfast.chaos.nemesis.targets import Target, resolve
+from holdfast.chaos.world import Node, World
+
+READY_S = 60.0
+"""How long a fault waits for a node's workers to serve, and healing for a failed worker to be gone, in seconds."""
+
+
+@fault("kill -9 a worker of {target}")
+def kill_worker(world: World, target: Target) -> Injection:
+    """Send SIGKILL to one serving worker of each target. The node must replace it."""
+    return _signal_worker(world, target, signal.SIGKILL, resume=False)
+
+
+@fault("pause a worker of {target} briefly")
+def pause_worker(world: World, target: Target) -> Injection:
+    """Send SIGSTOP to one serving worker of each target. Healing sends SIGCONT, and the worker must catch up."""
+    return _signal_worker(world, target, signal.SIGSTOP, resume=True)
+
+
+@fault("freeze a worker of {target}")
+def freeze_worker(world: World, target: Target) -> Injection:
+    """Send SIGSTOP to one serving worker of each target, and never resume it. The node must kill and replace it."""
+    return _signal_worker(world, target, signal.SIGSTOP, resume=False)
+
+
+def _signal_worker(world: World, target: Target, number: signal.Signals, *, resume: bool) -> Injection:
+    targets = resolve(world, target)
+    nodes = [world.cluster.nodes[node_id] for node_id in targets]
+    if not world.until(lambda: all(_workers_serve(world, node) for node in nodes), READY_S, every_s=0.2):
+        raise FaultError(f"the workers of {', '.join(targets)} do not serve: set `workers` in the node configuration")
+    victims = [(node, world.rng("worker", node.node_id).choice(node.worker_pids)) for node in nodes]
+    for _, pid in victims:
+        os.kill(pid, number)
+
+    def heal() -> None:
+        for node, pid in victims:
+            if resume and pid in node.worker_pids:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGCONT)
+        gone = resume or world.until(lambda: not any(pid in node.worker_pids for node, pid in victims), READY_S)
+        if not gone and not world.stopping.is_set():
+            raise FaultError(f"a failed worker was not removed within {READY_S:.0f} s: see the node's log")
+
+    return Injection(targets, heal)
+
+
+def _workers_serve(world: World, node: Node) -> bool:
+    with contextlib.suppress(OSError):
+        return 0 < scrape(world, node).get("holdfast_workers", 0) == len(node.worker_pids)
+    return False
