@@ -32,6 +32,9 @@ libraries are slow to load and use a lot of memory.
 CONNECTIONS_MAX = 4
 """The default limit on concurrent connections to a database, as in Vault."""
 
+_CONNECTIONS_CEILING = 64
+"""The limit that replaces a larger one, and Vault's negative value for "unlimited"."""
+
 
 class Connections:
     """Executes statements through the drivers. `drivers` are preloaded drivers, by `plugin_name`."""
@@ -107,6 +110,7 @@ class Connections:
         if insecure.is_forbidden():
             enforce_before_connecting(await self.risks(config))
         limit = config.max_open_connections or CONNECTIONS_MAX
+        limit = limit if 0 < limit < _CONNECTIONS_CEILING else _CONNECTIONS_CEILING
         semaphore = self._slots.setdefault(
             (config.connection_url, limit, reserve), asyncio.Semaphore(max(1, limit - 1) if reserve else limit)
         )

@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.fields import INTEGER_MAX
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
@@ -86,8 +87,13 @@ _CONFIG: Mapping[str, Field] = {
     "root_rotation_statements": Statements("The SQL statements that change the password of the engine's own user."),
     "username_template": Text("The template for the names of dynamic users.", bytes_max=2048, default=None),
     "password_policy": Text("The password policy for all passwords generated for this connection.", default=None),
-    "max_open_connections": Integer("The maximum number of open connections. 0 selects the default of 4.", maximum=64),
-    "max_idle_connections": Integer("Accepted for compatibility with Vault: idle connections are closed soon."),
+    "max_open_connections": Integer(
+        "The maximum number of open connections. 0 selects the default of 4. A value below 0 or above 64 means 64.",
+        minimum=-INTEGER_MAX,
+    ),
+    "max_idle_connections": Integer(
+        "Accepted for compatibility with Vault: idle connections are closed soon.", minimum=-INTEGER_MAX
+    ),
     "max_connection_lifetime": Text("Accepted for compatibility with Vault, and ignored.", default=None),
     "password_authentication": Text(
         "How new passwords are sent to PostgreSQL. With scram-sha-256 they are hashed first, so that they cannot"
@@ -285,6 +291,8 @@ class DatabaseEngine:
             await self._connections.encode_password(after, "example")  # raises if the driver cannot hash passwords
         if after.skip_static_role_import_rotation:
             (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
+        if after.max_open_connections < 0:
+            (await view.feature_level()).require(FeatureLevel.V0_3, "a negative max_open_connections")
         if after.username_template:
             usernames.check(after.username_template)
         warnings = insecure.accept(await self._connections.risks(after))

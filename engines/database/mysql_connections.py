@@ -17,12 +17,15 @@ from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
-_DSN = re.compile(r"(?P<user>[^:]*):(?P<password>.*)@tcp\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?")
+_DSN = re.compile(
+    r"(?P<user>[^:]*):(?P<password>.*)@(?:tcp[46]?)?\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?"
+)
 
 _IGNORED_OPTION = re.compile(
     r"(charset|collation|timeout|readTimeout|writeTimeout|parseTime|loc|interpolateParams|multiStatements|compress"
     r"|columnsWithAlias|clientFoundRows|checkConnLiveness|maxAllowedPacket|rejectReadOnly|connectionAttributes)=.*"
-    r"|allow(Native|Cleartext)Passwords=(true|1)|allow(AllFiles|OldPasswords|FallbackToPlaintext)=(false|0)"
+    r"|(autocommit|allow(Native|Cleartext)Passwords)=(true|1)"
+    r"|allow(AllFiles|OldPasswords|FallbackToPlaintext)=(false|0)"
 )
 """Options of Vault's client library that change nothing here: connections use UTF-8 and the request's deadline."""
 

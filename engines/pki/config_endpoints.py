@@ -8,26 +8,47 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    Boolean,
+    Duration,
+    FeatureLevel,
+    Field,
+    HandlerContext,
+    Integer,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuance import URLS
 from holdfast.engines.pki.records import CrlSettings, Settings
 from holdfast.proto.errors import InvalidArgument
 
+
+class _SpelledDuration(Duration):
+    """A duration, parsed to its seconds and its text. Terraform expects to read back the text that it wrote."""
+
+    def read(self, value: Any, name: str) -> Any:
+        seconds = super().read(value, name)
+        has_unit = isinstance(value, str) and len(value) <= 32 and value.endswith(("h", "m", "s"))
+        return seconds, value if has_unit and "d" not in value else _format_duration(seconds)
+
+
 URL_FIELDS: Mapping[str, Field] = {
     **{name: Texts(f"The URLs of the {name.replace('_', ' ')}.", default=None) for name in URLS},
     "enable_templating": Boolean("Expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs."),
 }
 CRL: Mapping[str, Field] = {
-    "expiry": Duration("The validity period of a CRL."),
+    "expiry": _SpelledDuration("The validity period of a CRL."),
     "disable": Boolean("Serve empty CRLs."),
     "ocsp_disable": Boolean("Disable the OCSP responder."),
-    "ocsp_expiry": Duration("The validity period of an OCSP response."),
+    "ocsp_expiry": _SpelledDuration("The validity period of an OCSP response. 0 tells clients not to cache it."),
     "auto_rebuild": Boolean("Rebuild the CRL only shortly before it expires, instead of on each revocation."),
-    "auto_rebuild_grace_period": Duration("How long before its expiry a CRL is rebuilt."),
+    "auto_rebuild_grace_period": _SpelledDuration("How long before its expiry a CRL is rebuilt."),
     "enable_delta": Boolean("Accepted for compatibility: delta CRLs are always served."),
-    "delta_rebuild_interval": Duration("Accepted for compatibility: delta CRLs are always current."),
+    "delta_rebuild_interval": _SpelledDuration("Accepted for compatibility: delta CRLs are always current."),
     "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", minimum=-1, maximum=2**31),
 }
 CLUSTER: Mapping[str, Field] = {
@@ -75,6 +96,7 @@ async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa:
             name: _format_duration(value) if _CRL_ATTRIBUTES[name].endswith("_s") else value
             for name, value in values.items()
         }
+        | dict(config.spellings)
         | _NO_UNIFIED_CRL
     )
 
@@ -86,10 +108,19 @@ def _format_duration(seconds: int) -> str:
 
 async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     settings = await records.load_settings(view)
-    changes = {attribute: ctx.data[name] for name, attribute in _CRL_ATTRIBUTES.items() if ctx.data[name] is not None}
-    changed: CrlSettings = msgspec.structs.replace(settings.crl, **changes, since=int(ctx.now.timestamp()))
-    if changed.expiry_s < 60 or changed.ocsp_expiry_s < 60:
+    changes, spellings = dict[str, Any](), dict(settings.crl.spellings)
+    for name, attribute in _CRL_ATTRIBUTES.items():
+        if ctx.data[name] is not None and isinstance(CRL[name], _SpelledDuration):
+            changes[attribute], spellings[name] = ctx.data[name]
+        elif ctx.data[name] is not None:
+            changes[attribute] = ctx.data[name]
+    changed: CrlSettings = msgspec.structs.replace(
+        settings.crl, **changes, spellings=tuple(spellings.items()), since=int(ctx.now.timestamp())
+    )
+    if changed.expiry_s < 60 or 0 < changed.ocsp_expiry_s < 60:
         raise InvalidArgument("expiry and ocsp_expiry must be at least one minute", field="expiry")
+    if not changed.ocsp_expiry_s:
+        (await view.feature_level()).require(FeatureLevel.V0_3, "ocsp_expiry=0")
     if changed.auto_rebuild and changed.grace_s >= changed.expiry_s:
         raise InvalidArgument(
             "auto_rebuild_grace_period must be shorter than expiry", field="auto_rebuild_grace_period"

@@ -207,7 +207,9 @@ async def _save_role(
     new_role = role.role_from_request(data, current, await view.feature_level())
     check_patterns(new_role)
     ROLES.save(ctx, view, new_role)
-    return Response(data=role.role_to_response(new_role))
+    warning = "generate_lease was set to false, because a certificate that is not stored cannot have a lease"
+    overridden = data["generate_lease"] and not new_role.generate_lease
+    return Response(data=role.role_to_response(new_role), warnings=(warning,) if overridden else ())
 
 
 _PUBLIC = (

@@ -142,5 +142,5 @@ def check_key(role: Role, kind: str, bits: int) -> None:
         return
     if kind != role.key_type:
         raise InvalidArgument(f"role requires keys of type {role.key_type}", field="csr")
-    if bits < role.key_bits:
+    if 0 < bits < role.key_bits:  # an Ed25519 key has no size
         raise InvalidArgument(f"the role signs keys of at least {role.key_bits} bits", field="csr")

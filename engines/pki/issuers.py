@@ -27,7 +27,7 @@ from holdfast.engines.pki import effects, keys, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance import URLS
 from holdfast.engines.pki.records import ALWAYS_ERR, ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
-from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS, default_algorithm
+from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 NAME = Text(
@@ -64,7 +64,7 @@ UPDATE_FIELDS: Mapping[str, Field] = {
     ),
     "usage": Texts("The allowed usages of the issuer.", choices=USAGES, default=None),
     "manual_chain": Texts(
-        "The issuer's CA chain, starting with the issuer itself. If empty, the chain is built automatically.",
+        "The issuer's CA chain, starting with the issuer itself or `self`. If empty, the chain is built automatically.",
         default=None,
     ),
     **{
@@ -207,7 +207,10 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         changes["usage"] = tuple(sorted({*data["usage"], "read-only"}))
     if data["manual_chain"] is not None:
         changes["manual"] = tuple(
-            _require_id(records.resolve(index.issuers, reference, index.issuer)) for reference in data["manual_chain"]
+            issuer_id
+            if (position, reference) == (0, "self")
+            else _require_id(records.resolve(index.issuers, reference, index.issuer))
+            for position, reference in enumerate(data["manual_chain"])
         )
         if changes["manual"] and changes["manual"][0] != issuer_id:
             raise InvalidArgument("manual_chain must begin with the issuer itself", field="manual_chain")
@@ -226,7 +229,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
     """Return the canonical name of a signature algorithm. Raise InvalidArgument unless the issuer's key supports it."""
-    if requested in ("", _default_algorithm(issuer)):
+    if not requested:
         return ""
     key_type, _ = keys.type_and_bits(x509.load_der_x509_certificate(issuer.certificate).public_key())
     supported = {name.lower(): name for name, (kind, _, _) in SIGNATURE_ALGORITHMS.items() if kind == key_type}
@@ -237,10 +240,6 @@ async def _algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
         )
     (await view.feature_level()).require(FeatureLevel.V0_3, "revocation_signature_algorithm")
     return supported[requested.lower()]
-
-
-def _default_algorithm(issuer: Issuer) -> str:
-    return default_algorithm(x509.load_der_x509_certificate(issuer.certificate).public_key())
 
 
 async def remove(ctx: HandlerContext, view: StorageView) -> Response:
@@ -363,7 +362,7 @@ async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer)
         "ca_chain": [f"{forms.pem(der)}\n" for der in issuer.chain],
         "manual_chain": list(issuer.manual) or None,
         "leaf_not_after_behavior": issuer.beyond,
-        "revocation_signature_algorithm": issuer.revocation_algorithm or _default_algorithm(issuer),
+        "revocation_signature_algorithm": issuer.revocation_algorithm,
         "usage": ",".join(usage for usage in issuer.usage if not (issuer.revoked and usage == "issuing-certificates")),
         "revoked": bool(issuer.revoked),
         **(revocation if issuer.revoked else {}),

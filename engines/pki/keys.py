@@ -34,8 +34,11 @@ PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519Pri
 
 
 def resolve_key_bits(key_type: str, bits: int) -> int:
-    """Return `bits`, or the key type's default if it is 0. Raise InvalidArgument for an unsupported size."""
-    if not bits:
+    """Return `bits`, or the key type's default if it is 0. Raise InvalidArgument for an unsupported size.
+
+    As in Vault, the size of an Ed25519 key is ignored: Terraform always sends 2048.
+    """
+    if not bits or key_type == "ed25519":
         return BITS[key_type][0]
     if bits not in BITS[key_type]:
         sizes = ", ".join(map(str, sorted(BITS[key_type])))

@@ -33,6 +33,7 @@ NAME_FIELDS: Mapping[str, Field] = {
 }
 
 _LABEL = r"[a-z0-9]([a-z0-9_-]*[a-z0-9])?"
+_LABEL_LENGTH_MAX = 63
 _HOST = re.compile(rf"({_LABEL}\.)*{_LABEL}\.?")
 _WILDCARD = re.compile(rf"(\*|{_LABEL}\*|\*{_LABEL}|{_LABEL}\*{_LABEL})\.(?P<rest>.+)")
 _OTHER = re.compile(r"(?P<kind>[0-9]+(\.[0-9]+)+);utf-?8:(?P<text>.+)", re.IGNORECASE | re.DOTALL)
@@ -73,6 +74,11 @@ def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, re
     # This includes the common name: even if cn_validations is disabled, it must be allowed to become a SAN.
     if not all(_allowed(role, name, caller) for name in (*dns, *emails)):
         raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
+    if any(len(label) > _LABEL_LENGTH_MAX for name in dns for label in to_idna(name).split(".")):
+        raise InvalidArgument(
+            f"a DNS name has an invalid label: each label can have up to {_LABEL_LENGTH_MAX} characters",
+            field="common_name",
+        )
     if requested.ips and not role.allow_ip_sans:
         raise InvalidArgument("IP addresses are not allowed by this role", field="ip_sans")
     uris = [expand(pattern, caller) if role.allowed_uri_sans_template else pattern for pattern in role.allowed_uri_sans]

@@ -50,7 +50,7 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
         issuer.revocation_algorithm,
         revoked,
         now,
-        now + settings.ocsp_expiry_s,
+        now + settings.ocsp_expiry_s if settings.ocsp_expiry_s else 0,
     )
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 
@@ -91,7 +91,7 @@ def _sign_response(
             request.hash_algorithm,
             ocsp.OCSPCertStatus.REVOKED if revoked else ocsp.OCSPCertStatus.GOOD,
             _time(now),
-            _time(ends),
+            _time(ends) if ends else None,
             _time(revoked) if revoked else None,
             None,
         )

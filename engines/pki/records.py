@@ -58,7 +58,8 @@ class Urls(msgspec.Struct, frozen=True, kw_only=True):
 class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The CRL and OCSP configuration.
 
-    expiry_s, ocsp_expiry_s: the validity periods of a CRL and of an OCSP response.
+    expiry_s, ocsp_expiry_s: the validity periods of a CRL and of an OCSP response (0 for no nextUpdate).
+    spellings: the duration parameters as they were written, as (name, text) pairs.
     delta, delta_s, max_entries: enable_delta, delta_rebuild_interval and max_crl_entries, stored for compatibility.
     since: when the configuration was written (Unix time). Later CRLs have higher CRL numbers than earlier ones.
     """
@@ -72,6 +73,7 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     delta: bool = False
     delta_s: int = 15 * 60
     max_entries: int = 100_000
+    spellings: tuple[tuple[str, str], ...] = ()
     since: int = 0
 
 

@@ -93,7 +93,7 @@ ROLE_FIELDS: Mapping[str, Field] = {
     ),
     "generate_lease": flag(
         "Attach a lease to each certificate, and revoke the certificate with its lease. Thousands of leases"
-        " are expensive."
+        " are expensive. Ignored with no_store."
     ),
     "no_store": flag("Do not store certificates. Issuing is much faster, but revocation needs the certificate itself."),
     "require_cn": flag("Require a common name.", default=True),
@@ -205,10 +205,10 @@ def role_from_request(data: Mapping[str, Any], current: Role | None, level: Feat
     check_signature_bits(role.signature_bits)
     if not all(map(_PRINTABLE.fullmatch, role.country)):
         raise InvalidArgument("country must be two-letter codes, such as DE", field="country")
-    if role.generate_lease and role.no_store:
-        raise InvalidArgument("no_store and generate_lease cannot both be true: choose one", field="no_store")
-    bits = role.key_bits if role.key_type == ANY_KEY else keys.resolve_key_bits(role.key_type, role.key_bits)
-    return msgspec.structs.replace(role, key_bits=bits)
+    # An unused size is read back unchanged, as in Vault. Releases before 0.3 would require it of Ed25519 keys.
+    is_unused = role.key_type == ANY_KEY or (role.key_type == "ed25519" and level >= FeatureLevel.V0_3)
+    bits = role.key_bits if is_unused else keys.resolve_key_bits(role.key_type, role.key_bits)
+    return msgspec.structs.replace(role, key_bits=bits, generate_lease=role.generate_lease and not role.no_store)
 
 
 def check_signature_bits(bits: int) -> None:

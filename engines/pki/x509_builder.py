@@ -333,7 +333,7 @@ def build_csr(
 def digest(key: object, bits: int) -> Digest | None:
     """Return the signature hash, or None for Ed25519. If `bits` is 0, match an EC key's size; RSA uses SHA-256."""
     if isinstance(key, ec.EllipticCurvePrivateKey) and not bits:
-        bits = _matching_hash_bits(key.key_size)
+        bits = 256 if key.key_size <= 256 else 384 if key.key_size <= 384 else 512
     return _DIGESTS[bits or 256]() if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
 
 
@@ -341,18 +341,6 @@ def signature_options(key: object, algorithm: str) -> tuple[Digest | None, paddi
     """Return the hash and the RSA padding for a name in SIGNATURE_ALGORITHMS, or the key's defaults for ""."""
     _, bits, pss = SIGNATURE_ALGORITHMS[algorithm] if algorithm else ("", 0, False)
     return digest(key, bits), _padding(key, bits, pss=pss)
-
-
-def default_algorithm(public: PublicKeyTypes) -> str:
-    """Return the name of the signature algorithm that `signature_options` selects for a key by default."""
-    kind, bits = keys.type_and_bits(public)
-    if kind == "ec":
-        return f"ECDSAWithSHA{_matching_hash_bits(bits)}"
-    return "SHA256WithRSA" if kind == "rsa" else "Ed25519" if kind else ""
-
-
-def _matching_hash_bits(curve_bits: int) -> int:
-    return 256 if curve_bits <= 256 else 384 if curve_bits <= 384 else 512
 
 
 def _padding(key: object, bits: int, *, pss: bool) -> padding.PSS | None:

@@ -54,6 +54,14 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _PEM_BYTES_MAX = 16 * 1024
 
+
+class _Caseless(Text):
+    """A string that is converted to lower case."""
+
+    def read(self, value: Any, name: str) -> Any:
+        return super().read(value.lower() if isinstance(value, str) else value, name)
+
+
 _KEY_TYPE = Text("The type of the new key.", choices=keys.KEY_TYPES)
 _KEY_BITS = Integer("The key size in bits, for key types that have several sizes.", maximum=16384, default=0)
 _AUTHORITY: Mapping[str, Field] = {
@@ -77,13 +85,14 @@ _SIGN = {
 }
 _ISSUE = {**_CERTIFICATE, "key_type": _KEY_TYPE, "key_bits": _KEY_BITS}
 _ROLE: Mapping[str, Field] = {
-    "key_type": Text(
+    "key_type": _Caseless(
         "ca for a role that signs certificates, or otp for a role that generates one-time passwords.",
         choices=("ca", "otp"),
         required=True,
     ),
     **CA_ROLE_FIELDS,
     **passwords.OTP_ROLE_FIELDS,
+    "key_bits": Integer("Accepted because hvac always sends it, and ignored. See allowed_user_key_lengths."),
 }
 
 

@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa,
 from cryptography.hazmat.primitives.serialization import SSHCertificateBuilder, SSHCertificateType
 
 from holdfast.core.plugin import Field
+from holdfast.core.plugin.fields import Integers, coerce_map
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
@@ -31,6 +32,7 @@ KEY_TYPES = tuple(_TYPES)
 RSA_BITS = (2048, 3072, 4096)
 ALGORITHMS = _SHA_256, _SHA_512 = "rsa-sha2-256", "rsa-sha2-512"
 _FIDO_TYPES = ("sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com")
+_LENGTHS = Integers("The allowed lengths of a key type.", maximum=16384)
 
 RawPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
@@ -50,23 +52,15 @@ class KeyLengths(Field):
     kind: ClassVar[str] = "lengths by type"
 
     def read(self, value: Any, name: str) -> Any:
-        by_type = (
-            {key: length if isinstance(length, list) else [length] for key, length in value.items()}
-            if isinstance(value, dict)
-            else {}
-        )
-        if not isinstance(value, dict) or not all(
-            isinstance(length, int) and not isinstance(length, bool) and 0 <= length <= 16384
-            for lengths in by_type.values()
-            for length in lengths
-        ):
+        by_type = coerce_map(value)
+        if not isinstance(by_type, dict):
             raise InvalidArgument(f"{name} must map key types to lengths, such as rsa=4096", field=name)
         if not by_type.keys() <= _TYPES.keys():
             raise InvalidArgument(f"the key types in {name} must be among {', '.join(KEY_TYPES)}", field=name)
-        return {key: tuple(lengths) for key, lengths in by_type.items()}
+        return {key: _LENGTHS.read(lengths, name) for key, lengths in by_type.items()}
 
     def schema(self) -> dict[str, Any]:
-        lengths = {"type": ["integer", "array"], "items": {"type": "integer"}}
+        lengths = _LENGTHS.schema()
         return {"type": "object", "additionalProperties": lengths}
 
 

@@ -22,12 +22,12 @@ from holdfast.proto.errors import Corruption, InvalidArgument
 ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
 """The request and response with which `vault-ssh-helper -verify-only` tests its connection."""
 
+_PORT = 22
+
 OTP_ROLE_FIELDS: Mapping[str, Field] = {
     "cidr_list": Networks("The networks of the servers for which passwords may be generated."),
     "exclude_cidr_list": Networks("Networks to exclude from cidr_list."),
-    "port": Integer(
-        "The SSH port, which is returned to the client with the password.", minimum=1, maximum=65_535, default=22
-    ),
+    "port": Integer("The SSH port, which is returned to the client with the password.", maximum=65_535, default=_PORT),
 }
 CREDENTIAL: Mapping[str, Field] = {
     "ip": Text("The server's IP address.", required=True),
@@ -70,7 +70,8 @@ def otp_role_from_request(data: Mapping[str, Any]) -> PasswordRole:
     """Build an OTP role from request parameters. Raise InvalidArgument if they are invalid."""
     if not data["default_user"]:
         raise InvalidArgument("default_user is missing: an OTP role requires it", field="default_user")
-    role = PasswordRole(**{name: data[name] for name in ("allowed_users", "default_user", *OTP_ROLE_FIELDS)})
+    values = {name: data[name] for name in ("allowed_users", "default_user", *OTP_ROLE_FIELDS)}
+    role = PasswordRole(**values | {"port": data["port"] or _PORT})
     check_otp_patterns(role)
     return role
 

@@ -112,7 +112,7 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
         raise Problem("badCSR", error.message) from None
     if keys.public_der(public) == jws.der_of(asked.key):
         raise Problem("badCSR", "the CSR uses the account key: generate a separate key for the certificate")
-    if role.key_type != ANY_KEY and (kind != role.key_type or bits < role.key_bits):
+    if role.key_type != ANY_KEY and (kind != role.key_type or 0 < bits < role.key_bits):
         raise Problem("badCSR", f"the role requires a key of type {role.key_type} with at least {role.key_bits} bits")
     by_kind = {
         kind: tuple(value for identifier_type, value in order.identifiers if identifier_type == kind)

@@ -1,6 +1,7 @@
 """The engines that manage accounts in other systems. Every configured address is on loopback."""
 
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -26,8 +27,8 @@ def test_database(servers: Servers) -> None:
         role = {"db_name": "db", "creation_statements": CREATION.partition(";")[0], "default_ttl": "1h"}
         static = {"db_name": "db", "username": "app", "rotation_period": "1h"}
         api.post("sys/mounts/database", type="database")
-        api.crud("database/config", config, {"max_open_connections": 2})
-        api.post("database/config/db", **config)
+        api.crud("database/config", config, {"max_open_connections": 100, "max_idle_connections": -1})
+        api.post("database/config/db", **config, max_open_connections=-1)
         api.crud("database/roles", role, {"max_ttl": "2h"})
         for name in ("web", "other"):
             api.post(f"database/roles/{name}", **role)
@@ -35,7 +36,8 @@ def test_database(servers: Servers) -> None:
         api.get("database/creds/absent", error="unknown role")
         api.get("database/creds/other", error="not an allowed role")
         api.configure("database/static-roles/app", **static)
-        api.configure("database/static-roles/app", username="app", rotation_schedule="0 3 * * SAT")
+        distant = f"0 3 1 {(datetime.now(UTC).month + 5) % 12 + 1} *"  # no rotation falls due during the test
+        api.configure("database/static-roles/app", username="app", rotation_schedule=distant)
         api.list("database/static-roles")
         api.post("database/rotate-role/app")
         api.get("database/static-creds/app")
@@ -44,6 +46,9 @@ def test_database(servers: Servers) -> None:
         api.post("database/reset/db")
         api.post("database/reload/postgresql-database-plugin")
         api.post("database/reload/mysql-database-plugin")
+        url = "{{username}}:{{password}}@(127.0.0.1:1)/?tls=true&autocommit=true&time_zone=%27UTC%27"
+        mysql = {"plugin_name": "mysql-database-plugin", "connection_url": url, "verify_connection": False}
+        api.configure("database/config/mysql", **config | mysql)
 
 
 @pytest.mark.requires("slapd")

@@ -5,6 +5,7 @@ from support.differential import Servers, Session
 from support.pki_samples import SHA1_CSR, authority, request
 
 CSR = request("b.example.test")
+ED25519_CSR = request("b.example.test", kind="ed25519", bits=0)
 URL = "http://127.0.0.1:1/v1/pki"
 EC = {"key_type": "ec"}
 WEB = {"allowed_domains": "example.test", "allow_subdomains": True, "ttl": "1h", **EC}
@@ -35,7 +36,7 @@ def read_without_an_issuer(api: Session) -> None:
 def configure(api: Session) -> None:
     for name, change in {
         "urls": {"ocsp_servers": f"{URL}/ocsp", "crl_distribution_points": [f"{URL}/crl"]},
-        "crl": {"expiry": "48h", "max_crl_entries": 500},
+        "crl": {"expiry": "2880m", "ocsp_expiry": "0s", "max_crl_entries": 500},
         "cluster": {"path": URL},
         "acme": {"enabled": True},
         "auto-tidy": {"enabled": False, "tidy_cert_store": True},
@@ -64,12 +65,16 @@ def issue_and_revoke(api: Session) -> None:
     for csr in (CSR, SHA1_CSR):
         api.post("pki/sign/web", csr=csr)
     api.post("pki/sign-verbatim", csr=CSR, ttl="1h")
+    api.reject("pki/issue/web", "invalid label", common_name=f"{'a' * 64}.example.test")
+    api.post("pki/roles/fast", **WEB | {"key_type": "ed25519"}, key_bits=2048, no_store=True, generate_lease=True)
+    api.post("pki/issue/fast", common_name="a.example.test")
+    api.post("pki/sign/fast", csr=ED25519_CSR)
     api.reject("pki/issue/absent", "unknown role", common_name="a.example.test")
     api.reject("pki/issue/web", "the common_name field is required")
     api.reject("pki/issue/web", "not allowed by this role", common_name="a.other.test")
     api.reject("pki/issue/web", "not allowed by this role", common_name="a.example.test", alt_names="a.other.test")
     api.reject("pki/issue/web", "beyond the expiration of the CA certificate", common_name="a.example.test", ttl="750h")
-    api.reject("pki/sign/web", "role requires keys of type ec", csr=request("b.example.test", kind="ed25519", bits=0))
+    api.reject("pki/sign/web", "role requires keys of type ec", csr=ED25519_CSR)
     api.reject("pki/sign/web", csr="not PEM")
 
     serial = issued["data.serial_number"]
@@ -137,11 +142,11 @@ def manage_issuers(api: Session) -> None:
     api.post("pki/intermediate/cross-sign", common_name="Root", key_ref="k")
     api.post(f"pki/issuer/{imported['data.imported_issuers.0']}/revoke")
     api.get("pki/issuer/root")
-    api.request("PATCH", "pki/issuer/root", {"leaf_not_after_behavior": "always_enforce_err"})
+    api.request("PATCH", "pki/issuer/root", {"leaf_not_after_behavior": "always_enforce_err", "manual_chain": "self"})
     api.reject("pki/root/sign-intermediate", "beyond the expiration", csr=csr, common_name="Below", ttl="750h")
     api.reject("pki/issuer/next", "issuer name already in use", issuer_name="root")
     api.post("pki/root/replace", default="next")
-    api.post("pki/keys/generate/exported", key_name="spare", **EC)
+    api.post("pki/keys/generate/exported", key_name="spare", key_type="ed25519", key_bits=2048)
     api.configure("pki/key/spare", key_name="spare")
     for folder in ("issuers", "keys"):
         api.list(f"pki/{folder}")

@@ -4,7 +4,7 @@ from support.differential import Servers
 from support.ssh_samples import PUBLIC
 
 USERS = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "ada,bob", "default_user": "ada"}
-OTP = {"key_type": "otp", "default_user": "ada", "cidr_list": "127.0.0.0/8"}
+OTP = {"key_type": "OTP", "default_user": "ada", "cidr_list": "127.0.0.0/8"}
 
 
 def test_ssh(servers: Servers) -> None:
@@ -15,7 +15,9 @@ def test_ssh(servers: Servers) -> None:
         api.configure("ssh/config/ca", key_type="ed25519")
         api.reject("ssh/config/ca", "keys are already configured", key_type="ed25519")
         api.get("ssh/public_key", token="")
-        api.crud("ssh/roles", USERS, {**USERS, "ttl": "1h", "allowed_user_key_lengths": {"rsa": [2048, 4096]}})
+        api.crud(
+            "ssh/roles", USERS, {**USERS, "ttl": "1h", "allowed_user_key_lengths": {"rsa": [2048, 4096], "ec": "256"}}
+        )
 
         api.post("ssh/roles/users", **USERS, max_ttl="2h")
         api.post("ssh/sign/users", public_key=PUBLIC)
@@ -32,7 +34,7 @@ def test_ssh(servers: Servers) -> None:
         }.items():
             api.reject("ssh/sign/users", phrase, public_key=PUBLIC, **parameters)
 
-        api.configure("ssh/roles/otp", **OTP)
+        api.configure("ssh/roles/otp", **OTP, port=0)
         otp = api.post("ssh/creds/otp", ip="127.0.0.1")["data.key"]
         api.post("ssh/verify", otp=otp)
         api.reject("ssh/verify", "OTP not found", otp=otp)

@@ -117,7 +117,7 @@ def _is_equivalent(ours: Any, theirs: Any, control: Any, field: str) -> bool:
         if _TIMESTAMP.fullmatch(theirs):
             return bool(_TIMESTAMP.fullmatch(ours))
         return theirs != control and bool(ours)
-    if theirs >= _UNIX_TIME_MIN and re.search("time|expir|_at|date|exp$|iat$|nbf$", field):
+    if theirs >= _UNIX_TIME_MIN and re.search(r"time|expir|_at|date|exp$|iat$|nbf$|keys\.\d+$", field):
         return bool(ours >= _UNIX_TIME_MIN)
     if _COUNTDOWN.fullmatch(field):
         return bool(abs(ours - theirs) <= theirs / 10)

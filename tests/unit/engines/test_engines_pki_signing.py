@@ -5,7 +5,9 @@ from typing import Any
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import ocsp
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.pki_node import WEB, crl, issued, parsed, pki
@@ -123,13 +125,24 @@ async def test_a_subject_may_exceed_the_lengths_of_rfc_5280() -> None:
         await node.ask("patch", "pki/roles/r", {"country": "Österreich"})
 
 
-async def test_always_enforce_err_needs_upgraded_nodes_but_the_default_crl_algorithm_does_not() -> None:
+async def test_settings_that_earlier_releases_would_misread_need_upgraded_nodes() -> None:
     node = await pki()
     await set_level(node, FeatureLevel.V0_2)
-    algorithm = (await node.ask("read", "pki/issuer/default"))["revocation_signature_algorithm"]
-    await node.ask("patch", "pki/issuer/default", {"revocation_signature_algorithm": algorithm})
     with pytest.raises(FailedPrecondition):
         await node.ask("patch", "pki/issuer/default", {"leaf_not_after_behavior": "always_enforce_err"})
+    with pytest.raises(FailedPrecondition):
+        await node.ask("update", "pki/config/crl", {"ocsp_expiry": "0s"})
+    assert (await node.ask("update", "pki/roles/new", {"key_type": "ed25519", "key_bits": 2048}))["key_bits"] == 0
+
+
+async def test_an_ocsp_expiry_of_zero_omits_the_next_update() -> None:
+    node = await pki()
+    await node.ask("update", "pki/config/crl", {"ocsp_expiry": "0s"})
+    root = parsed(await node.ask("read", "pki/cert/ca"))
+    request = ocsp.OCSPRequestBuilder().add_certificate(root, root, hashes.SHA256()).build().public_bytes(Encoding.DER)
+    response = await node.core.handle(node.request("update", "pki/ocsp", {"request": encoding.to_base64(request)}))
+    assert response.raw is not None
+    assert ocsp.load_der_ocsp_response(response.raw.body).next_update_utc is None
 
 
 async def test_a_cancelled_tidy_operation_is_not_reported_as_finished() -> None:

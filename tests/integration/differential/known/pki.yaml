@@ -1,15 +1,15 @@
 - requests: [GET pki/issuer/default, GET pki/cert/crl]
-  fields: [status]
+  fields: [error status for 500]
   difference: Reading a missing issuer or its CRL returns 404 instead of 500.
   reason: The server has not failed, and clients retry a 500.
 - requests: [GET pki/issuer/*/crl/delta]
   fields: [body]
   difference: The delta CRL is in DER instead of JSON. Use `crl/delta/pem` below the issuer, or `cert/delta-crl`.
   reason: Certificates that earlier releases issued may contain this URL.
-- requests: [POST pki/issuer/*/revoke]
+- requests: [GET pki/issuer/root, PATCH pki/issuer/root]
   fields: [data.revocation_signature_algorithm]
-  difference: An imported issuer reports the algorithm that signs its CRLs instead of an empty string.
-  reason: Generated and imported issuers are stored alike.
+  difference: A generated root reports an empty string instead of its key's default algorithm, as an imported issuer does.
+  reason: The same algorithm signs the CRLs in both products.
 - requests: [DELETE pki/eab/*]
   fields: [status]
   difference: The status is 204 instead of 200.
@@ -18,7 +18,3 @@
   fields: [data.internal_backend_uuid, data.total_acme_account_count, data.last_auto_tidy_finished]
   difference: The backend's UUID and the number of ACME accounts are omitted, and `last_auto_tidy_finished` is null until a tidy operation has finished.
   reason: The status is stored for the whole cluster. Vault's values describe one process.
-- requests: [GET pki/cert/*, GET pki/issuer/*, LIST pki/issuers, POST pki/tidy]
-  fields: [mount_type]
-  difference: "`mount_type` is always set."
-  reason: Vault leaves it empty on paths that need no token, and with status 202.
