@@ -30,6 +30,7 @@ _OVERRIDES = {
     "activecode": "active",
     "standbycode": "standby",
     "drsecondarycode": "dr_secondary",
+    "noleadercode": "no_leader",
     "sealedcode": "sealed",
     "uninitcode": "uninitialized",
 }

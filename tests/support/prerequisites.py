@@ -49,7 +49,9 @@ def _find(name: str) -> str | None:
         return name if _can_create_namespaces() else None
     if name in _FILES:
         return next((str(path) for path in _FILES[name] if path.exists()), None)
-    installed = [_VENV / prefix / "bin" for prefix in ("vault", "kubernetes", "rabbitmq", "terraform", "newest-python")]
+    installed = [
+        _VENV / prefix / "bin" for prefix in ("vault", "helm", "kubernetes", "rabbitmq", "terraform", "newest-python")
+    ]
     postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: -float(path.parent.name))
     system = [os.environ.get("PATH", os.defpath), *postgres, "/usr/local/sbin", "/usr/sbin", "/sbin"]
     # The system comes first: a conda prefix also has programs such as openssl, which tests run by name.

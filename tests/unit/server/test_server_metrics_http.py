@@ -99,6 +99,7 @@ async def test_health_has_vaults_codes(tls: TlsFiles) -> None:
         assert (await rig.get("/healthz?standbycode=200"))[0] == 200
         rig.consensus.set_role(Role.CANDIDATE)
         assert (await rig.get("/healthz"))[0] == 503
+        assert (await rig.get("/healthz?noleadercode=200"))[0] == 200
         rig.sealed = True
         assert (await rig.get("/healthz?standbycode=200"))[0] == 503
         assert (await rig.get("/healthz?sealedcode=204"))[0] == 204

@@ -1,0 +1,89 @@
+# See docs/operations/kubernetes.md.
+
+image:
+  repository: ""  # required: build packaging/Containerfile and push it to your registry
+  tag: ""  # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: []  # names of Secrets
+
+fullnameOverride: ""  # the name of the StatefulSet and the Service, such as "vault"
+clusterDomain: cluster.local
+bindAddress: 0.0.0.0  # "[::]" in an IPv6 cluster
+
+replicas: 3  # remove a member from the Raft cluster before you lower this
+
+clusterSecret:
+  # A Secret whose key "secret" holds at least 32 random characters. Pods need it to join and to authenticate each other.
+  # By default Helm generates it. Set this if the chart is rendered without cluster access, as Argo CD does.
+  existingSecret: ""
+
+tls:
+  # The certificate for clients and for the metrics port: a Secret with tls.crt, tls.key and ca.crt. By default Helm
+  # generates a CA and a certificate that are valid for ten years.
+  existingSecret: ""
+  issuerRef: {}  # have cert-manager issue the certificate, such as {kind: ClusterIssuer, name: internal}
+  extraDnsNames: []  # further names for a generated or issued certificate
+  disableForClients: false  # serve clients plain HTTP; pods still use mutual TLS with each other
+
+autoUnseal:
+  type: ""  # awskms, azurekeyvault, gcpckms, transit or pkcs11; empty means that each pod is unsealed with key shares
+  key: {}  # the provider's key, such as {key_id: alias/holdfast, region: eu-central-1}
+  credentials: {}  # such as {token_file: /etc/holdfast/secrets/transit/token}; empty for workload identity
+
+config: {}  # further node.yaml settings, merged over those of the chart
+extraSecrets: []  # names of Secrets, each mounted at /etc/holdfast/secrets/NAME
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+storage:
+  size: 10Gi
+  storageClassName: ""  # default: the cluster's default class
+
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+  limits: {memory: 2Gi}
+
+updateStrategy: RollingUpdate  # or OnDelete
+minReadySeconds: 15  # longer than autopilot's server_stabilization_time
+preStopSeconds: 5  # how long a terminating pod keeps serving, while Services stop routing to it
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 8200
+  runAsGroup: 8200
+  fsGroup: 8200
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+oneReplicaPerNode: true  # false allows several pods on one machine, for a trial
+
+serviceAccount:
+  annotations: {}  # for workload identity, such as eks.amazonaws.com/role-arn
+  authDelegator: true  # lets the kubernetes auth method review tokens
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+networkPolicy:
+  enabled: true
+  clientsFrom: []  # NetworkPolicy peers that may reach port 8200; empty allows all
+  metricsFrom:  # peers that may reach port 8202, which needs no token
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+  replicationFrom: []  # peers that may reach port 8201 besides the cluster's own pods
+  egress: []  # egress rules; if set, only these, DNS and the other pods are allowed
+
+serviceMonitor:
+  enabled: false  # needs the Prometheus Operator
+  interval: 30s
+  labels: {}

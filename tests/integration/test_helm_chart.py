@@ -1,0 +1,267 @@
+"""The Helm chart against a real API server, with its pods run as processes (`support/pods.py`)."""
+
+import base64
+import contextlib
+import http.client
+import json
+import re
+import socket
+import ssl
+import subprocess
+import urllib.error
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pyrage
+import pytest
+import yaml
+from support.kube_server import ADMIN, KubeServer, kube_server
+from support.pods import Pod, StatefulSet, private_network, selects
+from support.prerequisites import ROOT, require
+from support.running import eventually
+
+import holdfast
+from holdfast.server.config_file import parse
+
+CHART = ROOT / "packaging/helm/holdfast"
+NAMESPACE, NAME = "secrets", "vault"
+REQUIRED = {"image": {"repository": "registry.example.com/holdfast"}, "fullnameOverride": NAME}
+ANY_POD = [{"podSelector": {}}]
+EVERY_OPTION = {
+    "image": {"repository": "registry.example.com/holdfast", "tag": "1", "pullSecrets": ["registry"]},
+    "bindAddress": "[::]",
+    "clusterSecret": {"existingSecret": "own"},
+    "tls": {"issuerRef": {"name": "internal"}, "extraDnsNames": ["vault.example.com"], "disableForClients": True},
+    "autoUnseal": {"type": "awskms", "key": {"key_id": "alias/holdfast", "region": "eu-central-1"}},
+    "config": {"api": {"x_forwarded_for_authorized_addrs": ["10.0.0.0/8"]}},
+    "extraSecrets": ["transit"],
+    "extraEnv": [{"name": "AWS_REGION", "value": "eu-central-1"}],
+    "extraVolumes": [{"name": "audit", "emptyDir": {}}],
+    "extraVolumeMounts": [{"name": "audit", "mountPath": "/var/log/holdfast"}],
+    "storage": {"storageClassName": "fast"},
+    "updateStrategy": "OnDelete",
+    "podAnnotations": {"a": "b"},
+    "podLabels": {"a": "b"},
+    "nodeSelector": {"a": "b"},
+    "tolerations": [{"operator": "Exists"}],
+    "priorityClassName": "system-cluster-critical",
+    "oneReplicaPerNode": False,
+    "serviceAccount": {"annotations": {"a": "b"}, "authDelegator": False},
+    "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
+    "networkPolicy": {"clientsFrom": ANY_POD, "replicationFrom": ANY_POD, "egress": [{"to": ANY_POD}]},
+    "serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
+}
+CUSTOM_RESOURCES = ("Certificate", "ServiceMonitor")
+
+
+def helm(*arguments: object, values: dict[str, Any]) -> str:
+    command = [require("helm"), *map(str, arguments), "test", str(CHART), f"--namespace={NAMESPACE}", "--values=-"]
+    done = subprocess.run(command, input=json.dumps(REQUIRED | values), capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def render(values: dict[str, Any]) -> list[dict[str, Any]]:
+    return [manifest for manifest in yaml.safe_load_all(helm("template", values=values)) if manifest]
+
+
+@pytest.fixture(scope="module")
+def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubeServer]:
+    """An API server on a private network, with a namespace that enforces the restricted Pod Security Standard."""
+    require("root"), require("helm")
+    with private_network(), kube_server(tmp_path_factory.mktemp("kubernetes")) as server:
+        labels = {"pod-security.kubernetes.io/enforce": "restricted"}
+        server.ask("/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": labels}})
+        yield server
+
+
+def dry_run(api: KubeServer, manifest: dict[str, Any]) -> str:
+    """Return the API server's objection to creating an object, or an empty string."""
+    version, plural = manifest["apiVersion"], re.sub("y$", "ie", manifest["kind"].lower()) + "s"
+    scope = f"/namespaces/{NAMESPACE}" if "namespace" in manifest["metadata"] else ""
+    try:
+        api.ask(f"/api{'s' * ('/' in version)}/{version}{scope}/{plural}?dryRun=All&fieldValidation=Strict", manifest)
+    except urllib.error.HTTPError as error:
+        with error:
+            return str(json.load(error)["message"])
+    return ""
+
+
+def test_the_chart_has_the_version_of_the_product() -> None:
+    assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == holdfast.__version__
+
+
+def test_the_options_reach_node_yaml_and_the_custom_resources(monkeypatch: pytest.MonkeyPatch) -> None:
+    manifests = render(EVERY_OPTION)
+    by_kind = {manifest["kind"]: manifest for manifest in manifests}
+    assert "Secret" not in by_kind
+    monkeypatch.setenv("HOLDFAST_NODE_ID", "vault-0")
+    monkeypatch.setenv("HOLDFAST_API_ADVERTISE", "vault-0:8200")
+    monkeypatch.setenv("HOLDFAST_CLUSTER_ADVERTISE", "vault-0:8201")
+    config = parse(by_kind["ConfigMap"]["data"]["node.yaml"], Path("node.yaml"))
+    assert (config.api.bind, config.api.tls_disable) == ("[::]:8200", True)
+    assert config.api.x_forwarded_for_authorized_addrs == ("10.0.0.0/8",)
+    assert config.seal.provider_keys == {"awskms": EVERY_OPTION["autoUnseal"]["key"]}
+
+    monitor, certificate = by_kind["ServiceMonitor"]["spec"], by_kind["Certificate"]["spec"]
+    (endpoint,) = monitor["endpoints"]
+    (service,) = (
+        manifest["spec"]
+        for manifest in manifests
+        if manifest["kind"] == "Service"
+        and monitor["selector"]["matchLabels"].items() <= manifest["metadata"]["labels"].items()
+    )
+    assert endpoint["port"] in [port["name"] for port in service["ports"]]
+    assert endpoint["tlsConfig"]["serverName"] in certificate["dnsNames"]
+    assert endpoint["tlsConfig"]["ca"]["secret"]["name"] == certificate["secretName"]
+    assert f'"{certificate["secretName"]}"' in json.dumps(by_kind["StatefulSet"])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("values", [{}, EVERY_OPTION], ids=["defaults", "every option"])
+def test_the_manifests_pass_strict_validation_and_the_restricted_standard(api: KubeServer, values: dict) -> None:
+    manifests = render(values | {"fullnameOverride": "dry-run"})
+    (stateful_set,) = (manifest for manifest in manifests if manifest["kind"] == "StatefulSet")
+    spec = stateful_set["spec"]["template"]["spec"]
+    claim = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": stateful_set["metadata"]}
+    pod["spec"] = spec | {"volumes": [*spec["volumes"], claim]}
+    for manifest in [*manifests, pod]:
+        if manifest["kind"] not in CUSTOM_RESOURCES:
+            assert dry_run(api, manifest) == "", manifest["kind"]
+    assert "unknown field" in dry_run(api, pod | {"spec": pod["spec"] | {"misspelt": True}})
+    assert "PodSecurity" in dry_run(api, pod | {"spec": pod["spec"] | {"securityContext": {}}})
+
+
+class Release:
+    """An installed chart, and an application that uses it through its Service."""
+
+    def __init__(self, api: KubeServer, folder: Path) -> None:
+        self.stateful_set = StatefulSet(api, NAMESPACE, NAME, folder)
+        self.pods = self.stateful_set.pods
+        self.token = ""
+        self.values: dict[str, Any] = {}
+        self.written: list[str] = []
+        self._kubeconfig = folder / "kubeconfig"
+        cluster = {"server": api.url, "certificate-authority-data": base64.b64encode(api.ca_pem.encode()).decode()}
+        kubeconfig = {
+            "current-context": "test",
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "clusters": [{"name": "test", "cluster": cluster}],
+            "users": [{"name": "test", "user": {"token": ADMIN}}],
+        }
+        self._kubeconfig.write_text(json.dumps(kubeconfig))
+
+    def upgrade(self, **values: Any) -> str:
+        """Install or upgrade the chart, start the missing pods, and return Helm's output."""
+        self.values |= values
+        output = helm("upgrade", "--install", f"--kubeconfig={self._kubeconfig}", values=self.values)
+        self.stateful_set.create_missing()
+        return output
+
+    def wait_until_all_pass(self, probe: str) -> None:
+        for pod in self.pods.values():
+            eventually(lambda pod=pod: pod.passes(probe), f"{probe} of {pod.name}", 180, every_s=0.3)
+
+    def endpoints(self) -> list[Pod]:
+        """Return the pods to which the Service routes."""
+        selector = self.stateful_set.read("services", NAME)["spec"]["selector"]
+        return [pod for pod in self.pods.values() if selects(selector, pod) and pod.passes("readinessProbe")]
+
+    def request(self, pod: Pod, method: str, path: str, body: dict | None = None) -> dict[str, Any] | None:
+        """Send a request for the Service to one pod, verifying the Service's name. Return None if a retry may help."""
+        (port,) = self.stateful_set.read("services", NAME)["spec"]["ports"]
+        (number,) = (named["containerPort"] for named in pod.container["ports"] if named["name"] == port["targetPort"])
+        ca_pem = base64.b64decode(self.stateful_set.read("secrets", f"{NAME}-tls")["data"]["ca.crt"]).decode()
+        with contextlib.closing(http.client.HTTPConnection(f"{NAME}.{NAMESPACE}.svc", port["port"])) as connection:
+            connection.sock = ssl.create_default_context(cadata=ca_pem).wrap_socket(
+                socket.create_connection((pod.address, number), 60), server_hostname=connection.host
+            )
+            connection.request(method, f"/v1/{path}", body and json.dumps(body), {"X-Vault-Token": self.token})
+            response = connection.getresponse()
+            text = response.read()
+        if response.status >= 500 or b"another membership change is in progress" in text:
+            return None
+        assert response.status < 300, text
+        return {"data": None, **json.loads(text or "{}")}
+
+    def call(self, method: str, path: str, body: dict | None = None) -> Any:
+        """Send a request through the Service, retrying during an election as Vault's clients do."""
+
+        def attempt() -> dict[str, Any] | None:
+            endpoints = self.endpoints()
+            return self.request(endpoints[-1], method, path, body) if endpoints else None
+
+        return eventually(attempt, path, every_s=0.3)["data"]
+
+    def write_secret(self, name: str) -> None:
+        self.call("PUT", f"secret/data/{name}", {"data": {"value": name}})
+        self.written.append(name)
+
+    def check_healthy(self, voters: int) -> None:
+        """Wait for all pods to be ready, healthy voters, and check that each returns every secret."""
+        self.wait_until_all_pass("readinessProbe")
+
+        def all_vote() -> bool:
+            state = self.call("GET", "sys/storage/raft/autopilot/state")
+            return state["healthy"] and state["voters"] == [f"{NAME}-{ordinal}" for ordinal in range(voters)]
+
+        eventually(all_vote, f"{voters} healthy voters", 120, every_s=0.5)
+        for pod in self.pods.values():
+            for name in self.written:
+                read = eventually(lambda pod=pod, name=name: self.request(pod, "GET", f"secret/data/{name}"), name)
+                assert read["data"]["data"] == {"value": name}
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_install_upgrade_scale_and_lose_a_volume(api: KubeServer, tmp_path: Path) -> None:
+    identity = {"metadata": {"name": "unseal"}, "stringData": {"identity": str(pyrage.x25519.Identity.generate())}}
+    api.ask(f"/api/v1/namespaces/{NAMESPACE}/secrets", identity)
+    release = Release(api, tmp_path)
+    stateful_set, pods = release.stateful_set, release.pods
+    with contextlib.closing(stateful_set):
+        notes = release.upgrade(
+            autoUnseal={"type": "age", "credentials": {"identity_file": "/etc/holdfast/secrets/unseal/identity"}},
+            extraSecrets=["unseal"],
+            preStopSeconds=0,
+            config={"disk_reserve": 0},
+        )
+        release.wait_until_all_pass("startupProbe")
+        assert release.endpoints() == []
+        assert "Read-only file system" in pods[0].exec("touch", "/file", check=False).stderr
+        initialize, unseal = (line.split() for line in re.findall(f"exec -it {NAME}-0 -- (.*)", notes))
+        keys = json.loads(pods[0].exec(*initialize, "-key-shares=1", "-key-threshold=1", "-format=json").stdout)
+        release.token = keys["root_token"]
+        assert pods[0].passes("livenessProbe")
+        pods[0].exec(*unseal, keys["unseal_keys_b64"][0])
+        release.call("PUT", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"})
+        release.write_secret("installed")
+        release.check_healthy(3)
+
+        release.upgrade(config={"disk_reserve": 0, "max_lease_ttl": "100h"})
+        for ordinal in reversed(range(3)):
+            assert pods[ordinal].template != stateful_set.spec()["template"], "a changed node.yaml replaces the pod"
+            assert stateful_set.delete(ordinal) == 0
+            release.write_secret(f"without-{ordinal}")
+            stateful_set.create_missing()
+            release.wait_until_all_pass("readinessProbe")
+        release.check_healthy(3)
+
+        release.upgrade(replicas=5)
+        assert all(pod.template == stateful_set.spec()["template"] for pod in pods.values()), "scaling restarts no pod"
+        release.write_secret("scaled")
+        release.check_healthy(5)
+
+        stateful_set.kill(0)  # the pod that founded the cluster
+        stateful_set.delete_volume(0)
+        release.write_secret("volume-lost")
+        stateful_set.create_missing()
+        release.check_healthy(5)
+
+        for ordinal in (1, 2, 3):
+            stateful_set.kill(ordinal)
+        eventually(lambda: not release.endpoints(), "pods without a quorum leave the Service", every_s=0.3)
+        release.wait_until_all_pass("livenessProbe")
