@@ -24,7 +24,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels clean
+.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -173,6 +173,9 @@ wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client
 	@rm -rf build packaging/client/build # stale build output would be packaged too
 	@$(PIP) wheel --no-index --no-deps --no-build-isolation -w $(DIST) . ./packaging/client
 	@rm -rf src/holdfast_client.egg-info # otherwise both packages would appear to be installed
+
+test-image: wheels ## build the container image with buildah and run a node in it (root; DEBOOTSTRAP=1 pulls no base image)
+	@packaging/test-image
 
 clean: ## remove the virtual environment, build output and caches (not the demo cluster's data)
 	@rm -rf $(VENV) build packaging/client/build dist src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
