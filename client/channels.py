@@ -22,7 +22,7 @@ _CERTIFICATE = b"CERTIFICATE"
 def credentials(config: ClientConfig) -> grpc.ChannelCredentials:
     """Load TLS credentials from the files in `config`. Raises LocalError if one cannot be read."""
     return grpc.ssl_channel_credentials(
-        root_certificates=_read(config.ca_file, "the CA file", _CERTIFICATE),
+        root_certificates=_read(config.ca_file, "the CA file", _CERTIFICATE) or config.ca_data.encode() or None,
         private_key=_read(config.client_key_file, "the client key", b"PRIVATE KEY"),
         certificate_chain=_read(config.client_cert_file, "the client certificate", _CERTIFICATE),
     )

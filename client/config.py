@@ -36,6 +36,7 @@ class ClientConfig:
         first.
     token: sent with every call; omitted from repr.
     ca_file: the cluster's CA certificate (PEM), or None for gRPC's built-in public roots.
+    ca_data: CA certificates as PEM text, used if `ca_file` is None.
     client_cert_file, client_key_file: the client certificate and its key (PEM); set both or neither.
     tls_server_name: the name to verify in the nodes' certificates instead of the host in the address.
     namespace: the namespace of every call, such as "team/web"; empty for the root namespace.
@@ -63,6 +64,7 @@ class ClientConfig:
     max_retries: int = 10
     hedged_reads: bool = True
     mfa: str = field(default="", repr=False)
+    ca_data: str = field(default="", repr=False)
 
     def __post_init__(self) -> None:
         given = self.addresses.split(",") if isinstance(self.addresses, str) else list(self.addresses)
@@ -76,6 +78,8 @@ class ClientConfig:
                 "the client certificate and its key must be set together; set both or neither.",
                 field="client_key_file" if self.client_key_file is None else "client_cert_file",
             )
+        if self.ca_data and not (self.ca_data.isascii() and "CERTIFICATE-----" in self.ca_data):
+            raise LocalError("ca_data (HOLDFAST_CACERT_BYTES) contains no PEM certificate.", field="ca_data")
         for name in ("timeout_s", "attempt_timeout_s"):
             if not 0 < getattr(self, name) <= 86_400:
                 raise LocalError(f"{name} must be more than 0 and at most 86,400 seconds.", field=name)
@@ -137,6 +141,11 @@ class ClientConfig:
         if value := lookup(env, "WRAP_TTL"):
             settings["wrap_ttl_s"] = parse_duration(value, field="HOLDFAST_WRAP_TTL").total_seconds()
         settings.update({key: value for key, value in overrides.items() if value is not None})
+        if "ca_file" not in settings and "ca_data" not in settings:
+            if value := lookup(env, "CACERT_BYTES"):
+                settings["ca_data"] = value
+            elif value := lookup(env, "CAPATH"):
+                settings["ca_data"] = read_ca_directory(Path(value))
         if not settings.get("token"):
             settings["token"] = read_token_file((home or Path.home()) / TOKEN_FILE_NAME)
         return cls(**settings)
@@ -145,6 +154,18 @@ class ClientConfig:
 def lookup(environment: Mapping[str, str], name: str) -> str:
     """Return the first non-empty of `HOLDFAST_<name>`, `VAULT_<name>` and `BAO_<name>`, or an empty string."""
     return next((value for prefix in _PREFIXES if (value := environment.get(f"{prefix}_{name}", "").strip())), "")
+
+
+def read_ca_directory(directory: Path) -> str:
+    """Return the PEM certificates in all files of a directory. Raises LocalError if there are none."""
+    try:
+        texts = [path.read_text(errors="replace") for path in sorted(directory.rglob("*")) if path.is_file()]
+    except OSError as problem:
+        raise LocalError(f"cannot read the CA directory {directory}: {problem.strerror}.", field="tls") from None
+    found = re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", "\n".join(texts))
+    if not found:
+        raise LocalError(f"the CA directory {directory} does not exist or contains no PEM certificate.", field="tls")
+    return "\n".join(found) + "\n"
 
 
 def parse_address(text: str, port: int = DEFAULT_PORT) -> str:

@@ -69,6 +69,10 @@ _NOT_CONNECTED = ("failed to connect", "handshake")
 """Phrases with which gRPC reports that no connection was established, so the call was never sent."""
 
 
+_NOT_GRPC = ("http2 header with status", "http/1.x server", "missing selected alpn")
+"""Phrases with which gRPC reports an HTTP server or proxy that does not pass gRPC on."""
+
+
 def translate(failure: RpcFailure, address: str) -> Failure:
     """Classify the gRPC error of a call to `address`."""
     detailed = _from_details(failure)
@@ -82,6 +86,13 @@ def translate(failure: RpcFailure, address: str) -> Failure:
             details={"address": address},
         )
         return Failure(error, may_have_acted=True, timed_out=True)
+    if any(phrase in text.lower() for phrase in _NOT_GRPC):
+        error = errors.Unavailable(
+            f"{address} did not respond with gRPC ({text}). A load balancer must use HTTP/2 both to clients and to"
+            " nodes, or pass TCP through. Otherwise connect to a node directly, or use the HTTP API.",
+            details={"address": address},
+        )
+        return Failure(error, may_have_acted=not any(phrase in text.lower() for phrase in _NOT_CONNECTED))
     if code is grpc.StatusCode.UNAVAILABLE:
         return _no_connection(text, address)
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:

@@ -13,28 +13,28 @@ import logging
 import os
 import secrets
 import signal
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.agent import files
+from holdfast.client.agent.blocks import invalid_configuration
+from holdfast.client.agent.certificates import IncompleteCertificate
 from holdfast.client.agent.change_signal import ChangeSignal
+from holdfast.client.agent.extra_files import ExtraFiles
 from holdfast.client.agent.login import Login
 from holdfast.client.agent.program import Child, run_template_command
 from holdfast.client.agent.secrets import Secrets
 from holdfast.client.agent.settings import AgentSettings, Sink, TemplateSettings
-from holdfast.client.agent.templates import parse_template
+from holdfast.client.agent.templates import AgentTemplate, FileWrite, Rendering
+from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
 from holdfast.client.foreground import ignored
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT
 from holdfast.client.sync import Client
 from holdfast.common.clock import elapsed_s
-from holdfast.common.gotemplate.functions import Function
-from holdfast.common.gotemplate.lexer import TemplateError
-from holdfast.common.gotemplate.render import Template
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
@@ -54,6 +54,15 @@ class _Stopped(BaseException):
     """A termination signal arrived during a request to the cluster."""
 
 
+@contextlib.contextmanager
+def _collect(problems: list[str]) -> Iterator[None]:
+    """Record a LocalError instead of raising it."""
+    try:
+        yield
+    except LocalError as error:
+        problems.append(error.message)
+
+
 def _unix_s() -> float:
     return datetime.now(UTC).timestamp()
 
@@ -61,7 +70,8 @@ def _unix_s() -> float:
 class Agent:
     """The agent. `config` says how to reach the cluster; its token is used if no auth method is configured.
 
-    Raises LocalError for an unsupported template or auth method, before any secret is read or any file is written.
+    Raises one LocalError that lists `settings.problems` and every unusable template, auth method and TLS file, before
+    any secret is read or any file is written.
     """
 
     def __init__(
@@ -74,22 +84,30 @@ class Agent:
         wall_clock: Callable[[], float] = _unix_s,
     ) -> None:
         self._settings = settings
-        self._environment = environment
         self._clock = clock
-        self._wall_clock = wall_clock
         self._wakeup = ChangeSignal()
         self._stopped = 0
-        self._login = None if settings.method is None else Login(settings.method, config)
-        self._wants_token = bool(self._login or settings.templates or settings.program)
-        if self._wants_token and self._login is None and not config.token:
-            raise LocalError("no token is set: add an auto_auth.method, or set HOLDFAST_TOKEN.", field="config")
+        problems = list(settings.problems)
+        self._login: Login | None = None
+        if settings.method is not None:
+            with _collect(problems):
+                self._login = Login(settings.method, config)
+        self._wants_token = bool(settings.method or settings.templates or settings.program)
+        if self._wants_token and settings.method is None and not config.token:
+            problems.append("no token is set: add an auto_auth.method, or set HOLDFAST_TOKEN.")
         self._proxy: Proxy | None = None
         if settings.proxy.listeners:
             from holdfast.client.agent.proxy.server import check_tls
 
-            check_tls(settings.proxy.listeners)
+            with _collect(problems):
+                check_tls(settings.proxy.listeners)
         self._config = dataclasses.replace(config, wrap_ttl_s=0, token="" if self._login else config.token)
-        self._client = Client(self._config)
+        self._client_config = self._config
+        try:
+            self._client = Client(self._config)
+        except LocalError as error:
+            problems.append(error.message)
+            self._client = Client(ClientConfig())  # never used: it only lets the templates be checked too
         self._secrets = Secrets(
             self._client,
             clock=clock,
@@ -98,7 +116,15 @@ class Agent:
             interval_s=settings.interval_s,
             renew_at=settings.renew_at,
         )
-        self._templates = [(spec, self._parse_template(spec)) for spec in settings.templates]
+        self._templates: list[AgentTemplate] = []
+        for spec in settings.templates:
+            with _collect(problems):
+                self._templates.append(AgentTemplate(spec, self._secrets, environment, wall_clock))
+        if problems:
+            self._client.close()
+            raise invalid_configuration(problems)
+        self._extra_files = ExtraFiles()
+        self._needs_certificate = settings.skip_verify
         self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
         self._token_due_s = 0.0
         self._token_s = 0.0
@@ -109,38 +135,6 @@ class Agent:
         self._interruptible = False
         self._reload_requested = False
         self._public: set[str] = set()
-
-    def _parse_template(self, spec: TemplateSettings) -> Template:
-        more: dict[str, Function] = {
-            "secret": self._secrets.secret,
-            "secrets": self._secrets.names,
-            "pkiCert": self._secrets.certificate,
-            "env": lambda name: self._environment.get(name, ""),
-            "mustEnv": self._must_env,
-            "envOrDefault": lambda name, default: self._environment.get(name) or default,
-            "file": lambda path: Path(path).read_bytes().decode(),
-            "timestamp": self._timestamp,
-        }
-        name = spec.destination or spec.variable
-        try:
-            source = spec.contents or Path(spec.source).read_bytes().decode("utf-8-sig")
-            return parse_template(source, more, strict=spec.strict, left=spec.left, right=spec.right)
-        except TemplateError as error:
-            raise LocalError(f"the template for {name}: {error}.", field="template") from None
-        except (OSError, ValueError):
-            raise LocalError(f"cannot read the template {spec.source}.", field="template") from None
-
-    def _must_env(self, name: str) -> str:
-        if name not in self._environment:
-            raise TemplateError(f"the variable {name} is not set")
-        return self._environment[name]
-
-    def _timestamp(self, form: str = "") -> str:
-        if form == "unix":
-            return str(int(self._wall_clock()))
-        if form:
-            raise TemplateError('timestamp takes no argument, or "unix"')
-        return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self._wall_clock()))
 
     # --- main loop
 
@@ -173,6 +167,7 @@ class Agent:
         self._proxy = Proxy(
             self._settings.proxy,
             self._config,
+            verify=not self._settings.skip_verify,
             own=lambda: self._client.token,
             ended=self._on_token_invalid,
             quits=lambda: os.kill(os.getpid(), signal.SIGTERM),
@@ -219,6 +214,7 @@ class Agent:
         self._logging_in = True
         try:
             with self._allow_interrupt():
+                self._trust_node()
                 self._keep_token()
                 self._logging_in = False
                 problem = self._write_pending_sinks()
@@ -245,6 +241,7 @@ class Agent:
     def _failed(self, error: Exception) -> None:
         """Log the error and schedule a retry, or raise it if the agent is configured to exit."""
         self._failures += 1
+        self._needs_certificate = self._settings.skip_verify  # the node, or its certificate, may have changed
         log.warning("failed, will retry: %s", error)
         if self._logging_in and self._settings.method is not None:
             self._count("auth.failure")
@@ -297,6 +294,18 @@ class Agent:
         finally:
             path.unlink(missing_ok=True)
 
+    def _trust_node(self) -> None:
+        """With `tls_skip_verify`, trust the certificate that a node presents now. Raises Unavailable."""
+        if not self._needs_certificate or not self._wants_token:
+            return
+        config = trust_presented_certificate(self._config)
+        self._needs_certificate = False
+        if config != self._client_config:
+            previous, self._client_config = self._client, config
+            self._client = Client(dataclasses.replace(config, token=previous.token))
+            self._secrets.use_client(self._client)
+            previous.close()
+
     # --- the token
 
     def _keep_token(self) -> None:
@@ -316,7 +325,7 @@ class Agent:
                 {"lease_duration": token_data.get("ttl", 0), "renewable": token_data.get("renewable", False)}
             )
             return
-        auth = self._login.log_in()
+        auth = self._login.log_in(self._client_config if self._settings.skip_verify else None)
         self._client.token = str(auth["client_token"])
         self._secrets.forget_leases()
         self._schedule_renewal(auth)
@@ -350,11 +359,11 @@ class Agent:
         """Write the token to a sink, wrapped if so configured."""
         text = self._client.token
         if sink.wrap_ttl_s:
-            config = dataclasses.replace(self._config, token=text, wrap_ttl_s=sink.wrap_ttl_s)
+            config = dataclasses.replace(self._client_config, token=text, wrap_ttl_s=sink.wrap_ttl_s)
             with Client(config) as client:
                 wrapped = client.logical.write("sys/wrapping/wrap", {"token": text}).wrap_info
             text = json.dumps(wrapped)
-        files.write(Path(sink.path), text, mode=sink.mode)
+        files.write(Path(sink.path), text, mode=sink.mode, user=sink.user, group=sink.group)
 
     # --- templates
 
@@ -363,48 +372,68 @@ class Agent:
 
         A failing template does not block the others. The first HoldfastError is raised after they are written.
         """
-        texts: list[tuple[TemplateSettings, str]] = []
-        problems: list[HoldfastError] = []
         with self._allow_interrupt():
             self._secrets.begin()
-            for spec, template in self._templates:
-                try:
-                    texts.append((spec, self._text(spec, template)))
-                except Unauthenticated:
-                    raise
-                except HoldfastError as error:
-                    problems.append(error)
+            renderings, problems = self._render_templates()
         self._secrets.end(all_filled=not problems)
+        changed_extra_files = self._write_extra_files(renderings, problems)
         commands: dict[str, TemplateSettings] = {}
-        for spec, text in texts:
+        for rendering in renderings:
+            spec = rendering.spec
+            changed = any(write.path in changed_extra_files for write in rendering.writes)
             try:
-                if not spec.destination or not self._write_file(spec, text):
-                    continue
+                if spec.destination and self._write_file(spec, rendering.text):
+                    log.info("wrote %s", spec.destination)
+                    changed = True
             except LocalError as error:
                 problems.append(error)
                 continue
-            self._files_changed = True
-            log.info("wrote %s", spec.destination)
-            if spec.command:
+            self._files_changed |= changed
+            if changed and spec.command:
                 commands.setdefault(str(spec.command), spec)
         for spec in commands.values():
             run_template_command(spec)
         if problems:
             raise problems[0]
         if self._child is not None:
-            variables = {spec.variable: text for spec, text in texts if spec.variable}
+            variables = {rendering.spec.variable: rendering.text for rendering in renderings if rendering.spec.variable}
             if done := self._child.have(variables):
                 log.info("the program was %s", done)
             elif self._files_changed:
                 self._child.files_changed()
             self._files_changed = False
 
-    def _text(self, spec: TemplateSettings, template: Template) -> str:
-        try:
-            return template.render()
-        except TemplateError as error:
-            name = spec.destination or spec.variable
-            raise LocalError(f"the template for {name}: {error}", field="template") from None
+    def _render_templates(self) -> tuple[list[Rendering], list[HoldfastError]]:
+        """Render every template in memory. Return the results, and the errors of the templates that failed."""
+        renderings: list[Rendering] = []
+        problems: list[HoldfastError] = []
+        for template in self._templates:
+            try:
+                renderings.append(template.render())
+            except IncompleteCertificate as incomplete:
+                self._secrets.forget_certificate(incomplete)
+                return self._render_templates()  # earlier templates may have used that certificate
+            except Unauthenticated:
+                raise
+            except HoldfastError as error:
+                problems.append(error)
+        return renderings, problems
+
+    def _write_extra_files(self, renderings: Sequence[Rendering], problems: list[HoldfastError]) -> set[str]:
+        """Write the files of `writeToFile`, and return the paths that changed. Errors are added to `problems`."""
+        by_path: dict[str, list[FileWrite]] = {}
+        for rendering in renderings:
+            for write in rendering.writes:
+                by_path.setdefault(write.path, []).append(write)
+        changed = set()
+        for path, writes in by_path.items():
+            try:
+                if self._extra_files.write(writes):
+                    log.info("wrote %s", path)
+                    changed.add(path)
+            except LocalError as error:
+                problems.append(error)
+        return changed
 
     def _write_file(self, spec: TemplateSettings, text: str) -> bool:
         path = Path(spec.destination)

@@ -1,27 +1,47 @@
-"""Reads settings from an HCL or JSON configuration, collecting all errors. Does no I/O."""
+"""Reads settings from an HCL or JSON configuration, collecting all errors and warnings. Does no I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from typing import Any
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common.durations import parse_seconds
 from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse
 
-_ALTERNATIVES: Mapping[str, str] = {
-    "cache.persist": "new leases are obtained after each start",
+_PRIVATE_FILE = "write the token to a file that only its consumer can read"
+_REJECTED: Mapping[str, str] = {
+    "listener.chroot_namespace": "set vault.namespace and api_proxy.prepend_configured_namespace",
+    "listener.max_request_size": "the limit is always 32 MiB",
+    "listener.proxy_protocol_*": "let programs connect to the agent directly",
     "listener.tls_cipher_suites": "the standard TLS 1.2 and 1.3 cipher suites are used",
+    "listener.x_forwarded_for_*": "let programs connect to the agent directly",
+    "method.wrap_ttl": "set wrap_ttl in the sink",
+    "sink.aad*": _PRIVATE_FILE,
+    "sink.derive_key": _PRIVATE_FILE,
+    "sink.dh_*": _PRIVATE_FILE,
+}
+"""Patterns of the unsupported settings that restrict or protect something, each with an alternative."""
+
+_STRICT_BLOCKS = frozenset(("template", "env_template", "exec"))
+"""The blocks in which Vault Agent, too, rejects an unknown setting: a misspelled `perms` would expose a secret."""
+
+_IGNORED: Mapping[str, str] = {
+    "cache.persist": "new leases are obtained after each start",
+    "disable_mlock": "the agent never locks its memory",
     "log_file": "the log goes to standard error, for the service manager to collect",
     "log_format": "the log is always plain text",
-    "sink.aad": "write the token to a file that only its consumer can read",
-    "sink.dh_path": "write the token to a file that only its consumer can read",
-    "sink.dh_type": "write the token to a file that only its consumer can read",
-    "telemetry": "use the nodes' metrics at sys/metrics",
-    "vault.ca_path": "put all certificates in one file and set ca_cert",
-    "vault.tls_skip_verify": "set ca_cert to the cluster's CA",
+    "telemetry": "a listener serves the agent's metrics at /agent/v1/metrics",
+    "template.error_fatal": "template_config.exit_on_retry_failure decides whether an error stops the agent",
 }
-"""The suggested alternative for each unsupported setting."""
+"""Why a setting has no effect. Other unknown settings are ignored with a warning too."""
+
+
+def invalid_configuration(problems: Sequence[str]) -> LocalError:
+    """Return the error that lists all problems of a configuration."""
+    return LocalError("\n  ".join(["the configuration is invalid:", *problems]), field="config")
 
 
 class InvalidValue(Exception):
@@ -47,7 +67,9 @@ def boolean(value: Any) -> bool:
 
 
 def number(value: Any) -> float:
-    """Parse a non-negative number."""
+    """Parse a non-negative number, which may be quoted."""
+    if isinstance(value, str) and re.fullmatch(r"[0-9]+(\.[0-9]+)?", value):
+        return float(value)
     if isinstance(value, int | float) and not isinstance(value, bool) and value >= 0:
         return value
     raise InvalidValue("a number")
@@ -85,54 +107,86 @@ def strings(value: Any) -> str | list[str]:
     raise InvalidValue('a command, such as ["systemctl", "reload", "app"]')
 
 
+def string_list(value: Any) -> tuple[str, ...]:
+    """Parse a list of strings."""
+    if not isinstance(value, list) or not all(isinstance(element, str) for element in value):
+        raise InvalidValue("a list of strings")
+    return tuple(value)
+
+
 Setting = tuple[str, Callable[[Any], Any]]
 """A setting's internal name and its parser."""
 
+Position = tuple[str, int]
+"""The name of a file, which is empty if there is only one file, and an offset in its text."""
+
 
 class Blocks:
-    """A parsed configuration file and its collected errors."""
+    """Parsed configuration files, and their collected errors and warnings.
 
-    def __init__(self, source: str) -> None:
-        self._lines = Lines(source)
-        self._problems: list[tuple[int, str]] = []
-        try:
-            self._body = parse(source)
-        except HclError as error:
-            line, column = self._lines.line_and_column(error.at)
-            raise LocalError(
-                f"the configuration: line {line}, column {column}: {error.what}.", field="config"
-            ) from None
+    sources: the text of each file, by its name. Top-level blocks of all files are combined, as in Vault Agent.
+    """
+
+    def __init__(self, sources: Mapping[str, str]) -> None:
+        self._problems: list[tuple[str, int, str]] = []
+        self._warnings: list[tuple[str, int, str]] = []
+        self._files = {name if len(sources) > 1 else "": Lines(source) for name, source in sources.items()}
+        self._bodies: dict[str, Body] = {}
+        for name, source in zip(self._files, sources.values(), strict=True):
+            try:
+                self._bodies[name] = parse(source)
+            except HclError as error:
+                line, column = self._files[name].line_and_column(error.at)
+                raise LocalError(
+                    f"{name or 'the configuration'}: line {line}, column {column}: {error.what}.", field="config"
+                ) from None
 
     def top(self) -> Block:
-        """Return the whole configuration file as one block, which contains the top-level settings."""
-        return Block(self, "", "", self._body, 0)
+        """Return the top-level settings of all files as one block."""
+        items = [(name, item) for name, body in self._bodies.items() for item in body.items]
+        return Block(self, "", "", items, ("", 0))
 
-    def refuse(self, at: int | None, what: str) -> None:
-        """Record an error at an offset, or for the whole file if `at` is None."""
-        self._problems.append((0 if at is None else self._lines.line_and_column(at)[0], what))
+    def refuse(self, at: Position | None, what: str) -> None:
+        """Record an error at a position, or for the whole configuration if `at` is None."""
+        self._problems.append(("", 0, what) if at is None else (*self._line(at), what))
 
-    def check(self) -> None:
-        """Raise LocalError listing all recorded errors, if there are any."""
-        if self._problems:
-            lines = [f"  line {line}: {what}" if line else f"  {what}" for line, what in sorted(self._problems)]
-            raise LocalError("\n".join(["the configuration is invalid:", *lines]), field="config")
+    def warn(self, at: Position, what: str) -> None:
+        """Record a warning at a position."""
+        self._warnings.append((*self._line(at), what))
+
+    @property
+    def problems(self) -> list[str]:
+        """The errors, in the order of their lines."""
+        return _messages(self._problems)
+
+    @property
+    def warnings(self) -> list[str]:
+        """The warnings, in the order of their lines."""
+        return _messages(self._warnings)
+
+    def _line(self, at: Position) -> tuple[str, int]:
+        return at[0], self._files[at[0]].line_and_column(at[1])[0]
+
+
+def _messages(records: Sequence[tuple[str, int, str]]) -> list[str]:
+    return [f"{file and file + ', '}line {line}: {what}" if line else what for file, line, what in sorted(records)]
 
 
 class Block:
     """One block of the agent's configuration file. `label` is the string after its name, as in `sink "file" {}`."""
 
-    def __init__(self, blocks: Blocks, name: str, label: str, body: Body, at: int) -> None:
+    def __init__(self, blocks: Blocks, name: str, label: str, items: Sequence[tuple[str, Item]], at: Position) -> None:
         self._blocks = blocks
         self._name = name
         self.label = label
-        self._body = body
+        self._items = items
         self._at = at
         self._known: set[str] = set()
 
     def settings(self, known: Mapping[str, Setting]) -> dict[str, Any]:
         """Parse the known settings and return them by their internal names."""
         result: dict[str, Any] = {}
-        for item in self._body.items:
+        for file, item in self._items:
             if item.key not in known:
                 continue
             self._known.add(item.key)
@@ -142,61 +196,83 @@ class Block:
             try:
                 result[name] = read(_plain(item.value))
             except InvalidValue as wrong:
-                self._blocks.refuse(item.at, f"{self._named(item.key)} must be {wrong}")
+                self._blocks.refuse((file, item.at), f"{self._named(item.key)} must be {wrong}")
         return result
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
         """Yield the nested blocks with this name.
 
-        most: if not 0, the maximum number of such blocks; an error is recorded if there are more.
+        most: if not 0, the maximum number of such blocks in one file; an error is recorded if there are more. The
+            blocks of a later file replace those of an earlier file.
         config: whether each of them may contain a `config` block.
         """
-        result = [element for item in self._body.items if item.key == name for element in self._of(item, config=config)]
+        found = [
+            block for file, item in self._items if item.key == name for block in self._of(file, item, config=config)
+        ]
         self._known.add(name)
-        if most and len(result) > most:
-            self._blocks.refuse(result[most]._at, f"only one {self._named(name)} is allowed")  # noqa: SLF001
-        yield from result[:most] if most else result
+        if most:
+            found = [block for block in found if block._at[0] == found[-1]._at[0]]  # noqa: SLF001
+            if len(found) > most:
+                self._blocks.refuse(found[most]._at, f"only one {self._named(name)} is allowed")  # noqa: SLF001
+        yield from found[:most] if most else found
 
-    def _of(self, item: Item, *, config: bool) -> Iterator[Block]:
+    def _of(self, file: str, item: Item, *, config: bool) -> Iterator[Block]:
         """Yield the blocks of `name "label" {}`, `name {}`, or JSON `"name": {"label": {}}` and `"name": [{}, {}]`."""
-        values = item.value.value if isinstance(item.value.value, list) else [item.value]
-        for value in values:
+        for value in _elements(item.value):
             if not isinstance(value.value, Body):
-                self._blocks.refuse(item.at, f"{self._named(item.key)} must be a block")
+                self._blocks.refuse((file, item.at), f"{self._named(item.key)} must be a block")
                 continue
             inner = value.value.items
-            labels = not item.labels and inner and all(isinstance(element.value.value, Body) for element in inner)
+            nested = [(element, body.value) for element in inner for body in _elements(element.value)]
+            labels = not item.labels and nested and all(isinstance(body, Body) for _, body in nested)
             if labels and not (config and any(element.key == "config" for element in inner)) and item.key in _LABELLED:
-                for element in inner:
-                    assert isinstance(element.value.value, Body)
-                    yield Block(self._blocks, item.key, element.key, element.value.value, element.at)
+                for element, body in nested:
+                    assert isinstance(body, Body)
+                    yield self._block(item.key, element.key, body, (file, element.at))
             else:
-                yield Block(self._blocks, item.key, item.labels[0] if item.labels else "", value.value, item.at)
+                yield self._block(item.key, item.labels[0] if item.labels else "", value.value, (file, item.at))
+
+    def _block(self, name: str, label: str, body: Body, at: Position) -> Block:
+        return Block(self._blocks, name, label, [(at[0], item) for item in body.items], at)
 
     def inner(self, name: str) -> Block:
         """Return the single nested block with this name, or an empty block."""
-        return next(self.blocks(name, most=1), None) or Block(self._blocks, name, "", Body(()), self._at)
+        return next(self.blocks(name, most=1), None) or Block(self._blocks, name, "", (), self._at)
 
     def config(self) -> dict[str, Any]:
         """Return the raw settings of the nested `config` block."""
-        body = self.inner("config")._body  # noqa: SLF001
-        return {item.key: _plain(item.value) for item in body.items}
+        return {item.key: _plain(item.value) for _, item in self.inner("config")._items}  # noqa: SLF001
 
     def refuse(self, what: str) -> None:
         """Record a configuration error at this block's position."""
         self._blocks.refuse(self._at, f"{self._name}: {what}")
 
+    def warn(self, what: str) -> None:
+        """Record a warning at this block's position."""
+        self._blocks.warn(self._at, f"{self._name}: {what}")
+
     def ends(self, *harmless: str) -> None:
-        """Reject every setting that was not read, except the `harmless` ones, which have no effect here."""
-        for item in self._body.items:
+        """Reject or warn about every setting that was not read. The `harmless` ones are ignored silently."""
+        for file, item in self._items:
             if item.key in self._known or item.key in harmless:
                 continue
-            named = self._named(item.key)
-            instead = _ALTERNATIVES.get(named)
-            self._blocks.refuse(item.at, f"{named} is not supported{f': {instead}' if instead else ''}")
+            named, at = self._named(item.key), (file, item.at)
+            instead = next((advice for pattern, advice in _REJECTED.items() if fnmatchcase(named, pattern)), "")
+            if named in _IGNORED:
+                self._blocks.warn(at, f"{named} is ignored: {_IGNORED[named]}")
+            elif instead and _plain(item.value) in ("", False):
+                continue  # not in use
+            elif instead or self._name in _STRICT_BLOCKS:
+                self._blocks.refuse(at, f"{named} is not supported{f': {instead}' if instead else ''}")
+            else:
+                self._blocks.warn(at, f"{named} is ignored: the agent has no such setting")
 
     def _named(self, key: str) -> str:
         return f"{self._name}.{key}" if self._name else key
+
+
+def _elements(value: Value) -> Sequence[Value]:
+    return value.value if isinstance(value.value, list) else [value]
 
 
 _LABELLED = frozenset(("env_template", "listener", "method", "sink"))

@@ -10,6 +10,7 @@ import stat
 from pathlib import Path
 
 from holdfast.client.local_errors import LocalError
+from holdfast.common.gotemplate.values import to_bytes
 
 MODE = 0o644
 """The default mode of a new file, the same as in Vault Agent."""
@@ -30,7 +31,7 @@ def write(
     If `mode` is None, an existing file keeps its mode.
     """
     try:
-        return _write(path, text.encode(), mode, owner(user, group), backup=backup, makes_folders=makes_folders)
+        return _write(path, to_bytes(text), mode, owner(user, group), backup=backup, makes_folders=makes_folders)
     except OSError as problem:
         raise LocalError(f"cannot write {path}: {problem.strerror}.", field="destination") from None
 
@@ -48,7 +49,12 @@ def _write(
     if mode is None:
         mode = MODE if existing is None else stat.S_IMODE(existing.st_mode)
     before = None if existing is None else path.read_bytes()
-    if existing is not None and before == content and stat.S_IMODE(existing.st_mode) == mode:
+    if (
+        existing is not None
+        and (before, stat.S_IMODE(existing.st_mode)) == (content, mode)
+        and owned[0] in (-1, existing.st_uid)
+        and owned[1] in (-1, existing.st_gid)
+    ):
         return False
     if backup and existing is not None and before is not None:
         _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import logging
 import os
 from base64 import b64encode
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from holdfast.client.agent.settings import Method
 from holdfast.client.config import ClientConfig, checked_token
@@ -17,13 +18,15 @@ from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
 from holdfast.proto.errors import HoldfastError
 
+log = logging.getLogger("holdfast.agent")
+
 POD_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"  # noqa: S105  (a path)
 
 Config = Mapping[str, Any]
 
 
 class Login:
-    """Logs in, repeatedly if necessary. Raises LocalError for an unsupported method or setting.
+    """Logs in, repeatedly if necessary. Raises LocalError for an unsupported method or a missing setting.
 
     The contents of credential files are cached, because some files are removed after they are read.
     """
@@ -39,12 +42,16 @@ class Login:
                 f"auto_auth.method: the type {method.type} is not supported; use one of {', '.join(sorted(_METHODS))}.",
                 field="config",
             )
-        self._data, accepted = spec
-        if unknown := sorted(method.config.keys() - set(accepted)):
-            raise LocalError(
-                f"auto_auth.method: {method.type} does not take {', '.join(unknown)}; it takes {', '.join(accepted)}.",
-                field="config",
+        self._data, accepted, required = spec
+        if unknown := sorted(method.config.keys() - {*accepted, *required}):
+            log.warning(
+                "auto_auth.method: %s ignores %s; its settings are %s",
+                method.type,
+                ", ".join(unknown),
+                ", ".join((*required, *accepted)),
             )
+        if missing := [name for name in required if not method.config.get(name)]:
+            raise LocalError(f"auto_auth.method: {method.type} needs {' and '.join(missing)}.", field="config")
         namespace = method.namespace.strip("/") or config.namespace
         self._config = dataclasses.replace(config, token="", namespace=namespace, wrap_ttl_s=0)
         if method.type == "cert" and "client_cert" in method.config:
@@ -55,8 +62,18 @@ class Login:
             }
             self._config = dataclasses.replace(self._config, **files)
 
-    def log_in(self) -> Mapping[str, Any]:
-        """Log in and return the response's `auth` object. Raises HoldfastError."""
+    def log_in(self, node: ClientConfig | None = None) -> Mapping[str, Any]:
+        """Log in and return the response's `auth` object. Raises HoldfastError.
+
+        node: has the address and the trusted certificate to use from now on, instead of the configured ones."""
+        if node is not None:
+            self._config = dataclasses.replace(
+                self._config,
+                addresses=node.addresses,
+                ca_file=node.ca_file,
+                ca_data=node.ca_data,
+                tls_server_name=node.tls_server_name,
+            )
         path, data = self._data(self, self.method.config)
         with Client(self._config) as client:
             if self.method.type == "token_file":
@@ -72,10 +89,7 @@ class Login:
 
     def read_file(self, name: str, *, default: str = "", removes: bool = False) -> str:
         """Read the file that a setting names. With `removes`, delete the file; its content stays cached."""
-        named = str(self.method.config.get(name) or default)
-        if not named:
-            raise LocalError(f"auto_auth.method: {self.method.type} needs {name}.", field="config")
-        path = Path(named)
+        path = Path(str(self.method.config.get(name) or default))
         try:
             self._read[name] = path.read_text(encoding="utf-8-sig").strip()
         except FileNotFoundError:
@@ -122,7 +136,7 @@ def _token_of(response: LogicalResponse) -> Mapping[str, Any]:
 
 def _flag(config: Config, name: str, *, default: bool) -> bool:
     value = config.get(name, default)
-    return value if isinstance(value, bool) else str(value).lower() == "true"
+    return value if isinstance(value, bool) else str(value).lower() in ("true", "t", "1")
 
 
 def _approle(login: Login, config: Config) -> tuple[str, dict[str, str]]:
@@ -166,7 +180,8 @@ def _aws(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: A
         "secret_key": "aws_secret_access_key",
         "session_token": "aws_security_token",
     }
-    return "login", signed_request({names.get(name, name): str(value) for name, value in config.items()})
+    settings = {names.get(name, name): str(config[name]) for name in _METHODS["aws"].optional if name in config}
+    return "login", signed_request(settings)
 
 
 def _github(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
@@ -195,31 +210,32 @@ def _token(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa:
     return "", {"token": login.read_file("token_file_path")}
 
 
-_BY_PASSWORD = ("username", "password_file_path", "remove_password_after_reading")
-_METHODS: Mapping[str, tuple[Callable[[Login, Config], tuple[str, dict[str, str]]], tuple[str, ...]]] = {
-    "approle": (
+class _MethodType(NamedTuple):
+    """An auth method. request: returns the login path and data. optional, required: the names of its settings."""
+
+    request: Callable[[Login, Config], tuple[str, dict[str, str]]]
+    optional: tuple[str, ...] = ()
+    required: tuple[str, ...] = ()
+
+
+_BY_JWT = _MethodType(_jwt, ("role", "remove_jwt_after_reading"), ("path",))
+_BY_PASSWORD = _MethodType(_password, ("remove_password_after_reading",), ("username", "password_file_path"))
+_METHODS: Mapping[str, _MethodType] = {
+    "approle": _MethodType(
         _approle,
-        (
-            "role_id_file_path",
-            "secret_id_file_path",
-            "remove_secret_id_file_after_reading",
-            "secret_id_response_wrapping_path",
-        ),
+        ("secret_id_file_path", "remove_secret_id_file_after_reading", "secret_id_response_wrapping_path"),
+        ("role_id_file_path",),
     ),
-    "aws": (
-        _aws,
-        ("type", "role", "region", "header_value", "access_key", "secret_key", "session_token"),
-    ),
-    "azure": (_jwt, ("path", "role", "remove_jwt_after_reading")),
-    "cert": (_certificate, ("name", "ca_cert", "client_cert", "client_key")),
-    "gcp": (_jwt, ("path", "role", "remove_jwt_after_reading")),
-    "github": (_github, ("token_file_path",)),
-    "jwt": (_jwt, ("path", "role", "remove_jwt_after_reading")),
-    "kerberos": (_kerberos, ("service", "keytab_path", "krb5conf_path")),
-    "kubernetes": (_kubernetes, ("role", "token_path")),
-    "ldap": (_password, _BY_PASSWORD),
-    "radius": (_password, _BY_PASSWORD),
-    "token_file": (_token, ("token_file_path",)),
-    "userpass": (_password, _BY_PASSWORD),
+    "aws": _MethodType(_aws, ("type", "role", "region", "header_value", "access_key", "secret_key", "session_token")),
+    "azure": _BY_JWT,
+    "cert": _MethodType(_certificate, ("name", "ca_cert", "client_cert", "client_key")),
+    "gcp": _BY_JWT,
+    "github": _MethodType(_github, required=("token_file_path",)),
+    "jwt": _BY_JWT,
+    "kerberos": _MethodType(_kerberos, ("service", "keytab_path", "krb5conf_path")),
+    "kubernetes": _MethodType(_kubernetes, ("role", "token_path")),
+    "ldap": _BY_PASSWORD,
+    "radius": _BY_PASSWORD,
+    "token_file": _MethodType(_token, required=("token_file_path",)),
+    "userpass": _BY_PASSWORD,
 }
-"""For each method: the function that returns the login path and data, and the accepted settings."""

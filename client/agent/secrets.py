@@ -6,17 +6,22 @@ or after the polling interval.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
+from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate, stored_certificate
 from holdfast.client.cache_watch_plan import WATCHED_MAX
 from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import KvEventKind, LogicalResponse
+from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.gotemplate.values import JsonNumber, StringMap, Struct, is_number
 from holdfast.proto.errors import (
     HoldfastError,
     NotFound,
@@ -36,18 +41,22 @@ log = logging.getLogger("holdfast.agent")
 RETRY_S = 5.0
 
 Key = tuple[str, tuple[tuple[str, str], ...]]
-"""A cache key: a path and its parameters."""
+"""A cache key: a path, and the parameters of a write."""
+
+_EMPTY_WRITE = (("", ""),)
+"""The parameters in the key of a write without data, which must differ from the key of a read."""
 
 
 @dataclass
 class _CachedSecret:
     """A cached secret.
 
-    value: the response as templates see it.
+    value: the response, by the field names that templates use.
     due_s: the clock time at which to renew or re-read it.
     ends_s: the clock time at which its lease expires.
     place: its mount and name, if it can be watched.
     asked: whether a template has used it since the last `begin`.
+    stored: it is a certificate from a destination file, and `value` is the result of `pkiCert`.
     """
 
     value: Mapping[str, Any] = field(repr=False)
@@ -58,6 +67,7 @@ class _CachedSecret:
     renewable: bool = False
     place: tuple[str, str] | None = None
     asked: bool = True
+    stored: bool = False
 
 
 class Secrets:
@@ -87,6 +97,7 @@ class Secrets:
         self._renew_at = renew_at
         self._cache: dict[Key, _CachedSecret] = {}
         self._mounts: dict[str, tuple[str, bool]] = {}
+        self._certificates_requested: set[Key] = set()
         self._changed: set[tuple[str, str]] = set()
         self._lock = threading.Lock()
         self._watches = Watches(client, self._has_changed)
@@ -94,14 +105,16 @@ class Secrets:
 
     # --- template functions
 
-    def secret(self, path: str, *members: str) -> Mapping[str, Any]:
+    def secret(self, path: str, *parameters: str) -> Struct:
         """Read a secret or, with `name=value` parameters, write to the path and return the response."""
-        key = path.strip("/"), tuple(_pair(member) for member in members)
+        key = _key(path, parameters)
         entry = self._cache.get(key)
         if entry is None:
-            entry = self._cache[key] = self._write(key) if members else self._read(key)
+            entry = self._cache[key] = self._write(key) if parameters else self._read(key)
         entry.asked = True
-        return entry.value
+        if entry.stored:
+            raise IncompleteCertificate(entry.value)
+        return Struct({**entry.value, "Data": _template_value(entry.value["Data"])})
 
     def fields(self, mount: str, name: str, *, versioned: bool) -> Mapping[str, Any]:
         """Return a secret's fields. `versioned` says whether its mount is KV version 2."""
@@ -115,26 +128,36 @@ class Secrets:
 
     def names(self, path: str) -> list[str]:
         """List the keys under a path."""
-        key = path.strip("/") + "/", ()
+        path = path.strip().strip("/")
+        key = f"{path}/", ()
         entry = self._cache.get(key)
         if entry is None:
+            mount, versioned = self._mount_of(path)
+            if versioned and not key[0].startswith(f"{mount}/metadata/"):
+                path = f"{mount}/metadata{path.removeprefix(mount)}"
             try:
-                listing = self._request(self._client.logical.list, key[0]).data or {}
+                listing = self._request(self._client.logical.list, f"{path}/").data or {}
             except NotFound:
                 listing = {}
             entry = self._cache[key] = _CachedSecret(
                 {"keys": sorted(listing.get("keys", []))}, self._clock() + self._interval_s
             )
         entry.asked = True
-        names: list[str] = entry.value["keys"]
-        return names
+        return list(entry.value["keys"])
 
-    def certificate(self, path: str, *members: str) -> Mapping[str, Any]:
-        """Issue a certificate, and return it in the form of `pkiCert`."""
-        data = self.secret(path, *members)["Data"]
-        chain = [data["certificate"], *(data.get("ca_chain") or ([data["issuing_ca"]] if "issuing_ca" in data else []))]
-        parts = {"Cert": data["certificate"], "Key": data.get("private_key", ""), "CA": data.get("issuing_ca", "")}
-        return {**parts, "CAChain": chain[1:], "Pem": "\n".join([data["certificate"], parts["Key"]]), "Data": parts}
+    def certificate(self, path: str, *parameters: str, destination: str = "") -> Struct:
+        """Return the result of `pkiCert`. Only the first request after a start reuses the destination's certificate.
+
+        Templates that pass the same arguments share one certificate, so that a key in one file fits the certificate in
+        another."""
+        key = _key(path, parameters)
+        entry = self._cache.get(key)
+        if entry is None:
+            stored = None if key in self._certificates_requested else self._load_certificate(key, destination)
+            self._certificates_requested.add(key)
+            entry = self._cache[key] = stored or self._write(key)
+        entry.asked = True
+        return entry.value if isinstance(entry.value, Struct) else issued_certificate(entry.value["Data"])
 
     # --- the render cycle
 
@@ -179,7 +202,18 @@ class Secrets:
 
     def forget_leases(self) -> None:
         """Evict all leased secrets, because their token was replaced and its leases expire with it."""
-        self._cache = {key: entry for key, entry in self._cache.items() if not entry.lease_id}
+        self._cache = {
+            key: entry for key, entry in self._cache.items() if not entry.lease_id and not entry.value.get("Auth")
+        }
+
+    def forget_certificate(self, incomplete: IncompleteCertificate) -> None:
+        """Evict a certificate that came from a destination file, so that a new one is issued."""
+        self._cache = {key: entry for key, entry in self._cache.items() if entry.value is not incomplete.certificate}
+
+    def use_client(self, client: Client) -> None:
+        """Send further requests through another client. Watches resume at the end of the next render cycle."""
+        self.close()
+        self._client, self._watches = client, Watches(client, self._has_changed)
 
     def close(self) -> None:
         """Stop all watches."""
@@ -222,36 +256,54 @@ class Secrets:
         return True
 
     def _write(self, key: Key) -> _CachedSecret:
-        return self._to_entry(self._request(self._client.logical.write, key[0], dict(key[1])), None)
+        path, data = key[0], dict[str, Any](pair for pair in key[1] if pair[0])
+        mount, versioned = self._mount_of(path)
+        if versioned:
+            path, data = _versioned_path(mount, path), {"data": data}
+        return self._to_entry(self._request(self._client.logical.write, path, data), None)
+
+    def _load_certificate(self, key: Key, destination: str) -> _CachedSecret | None:
+        """Return the certificate in a destination file, unless it is due to be replaced."""
+        content = ""
+        with contextlib.suppress(OSError):
+            if Path(destination).is_file():
+                content = Path(destination).read_text(errors="replace")
+        stored = stored_certificate(content, dict(key[1]))
+        if stored is None:
+            return None
+        replace_at_s = stored.not_before_s + (stored.not_after_s - stored.not_before_s) * self._renew_at
+        remaining_s = replace_at_s - self._wall_clock()
+        return _CachedSecret(stored.value, self._clock() + remaining_s, stored=True) if remaining_s > 0 else None
 
     def _read(self, key: Key) -> _CachedSecret:
         path, _, query = key[0].partition("?")
         parameters, mount, versioned = dict(parse_qsl(query)), *self._mount_of(path)
         place = None
         if versioned:
-            name = path.removeprefix(mount).strip("/")
-            if not name.startswith(("metadata/", "subkeys/")) and name != "config":
-                name = name.removeprefix("data/")
-                path, place = f"{mount}/data/{name}", None if parameters else (mount, name)
+            path = _versioned_path(mount, path)
+            if path.startswith(f"{mount}/data/") and not parameters:
+                place = mount, path.removeprefix(f"{mount}/data/")
         return self._read_at(path, place, parameters)
 
     def _read_at(
         self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None = None
     ) -> _CachedSecret:
         response = self._request(self._client.logical.read, path, asked or None)
-        if response.data is None or (place is not None and response.data.get("data") is None):
+        data = response.data or {}
+        deleted = data.get("data") is None and (place is not None or data.keys() == {"data", "metadata"})
+        if deleted or (response.data is None and not response.auth):
             raise NotFound(f"there is no secret at {path}.")
         return self._to_entry(response, place)
 
     def _to_entry(self, response: LogicalResponse, place: tuple[str, str] | None) -> _CachedSecret:
         value = {
-            "Data": response.data or {},
+            "RequestID": response.request_id,
             "LeaseID": response.lease_id,
             "LeaseDuration": response.lease_duration_s,
             "Renewable": response.renewable,
-            "RequestID": response.request_id,
+            "Data": response.data or {},
             "Warnings": list(response.warnings),
-            "Auth": response.auth,
+            "Auth": _auth_struct(response.auth) if response.auth else None,
             "WrapInfo": response.wrap_info,
         }
         lease_s = float(response.lease_duration_s) if response.lease_id else 0.0
@@ -266,10 +318,12 @@ class Secrets:
     def _cache_duration_s(self, response: LogicalResponse) -> float:
         """Return how long to cache a secret that has no lease.
 
-        A certificate is cached until it nears expiry, a static credential until its next rotation, and anything else
-        for the polling interval.
+        A token or a certificate is cached until it nears expiry, a static credential until its next rotation, and
+        anything else for the polling interval.
         """
         data = response.data or {}
+        if token_s := (response.auth or {}).get("lease_duration"):
+            return float(token_s) * self._renew_at
         if "certificate" in data and isinstance(ends := data.get("expiration"), int):
             return max(1.0, (ends - self._wall_clock()) * self._renew_at)
         rotates = "rotation_period" in data or "rotation_schedule" in data
@@ -361,8 +415,38 @@ class _Stop:
             self._watch.close()
 
 
-def _pair(member: str) -> tuple[str, str]:
-    name, equals, value = member.partition("=")
-    if not equals:
+def _key(path: str, parameters: tuple[str, ...]) -> Key:
+    """Return the cache key of a request. Empty parameters are skipped, and spaces around names and values removed."""
+    pairs = [parameter.partition("=") for parameter in parameters if parameter]
+    if not all(equals for _, equals, _ in pairs):
         raise TemplateError("parameters after a path must have the form name=value")
-    return name, value
+    data = {name.strip(): value.strip() for name, _, value in pairs}
+    return path.strip().strip("/"), tuple(sorted(data.items())) or (_EMPTY_WRITE if parameters else ())
+
+
+def _versioned_path(mount: str, path: str) -> str:
+    """Insert `data/` into a path of a KV version 2 mount, unless the path already names an endpoint."""
+    name = path.removeprefix(mount).strip("/")
+    return path if name.startswith(("data/", "metadata/", "subkeys/")) else f"{mount}/data/{name}"
+
+
+def _template_value(value: Any) -> Any:
+    """Copy JSON data for a template, which may modify the copy, and convert its numbers as Go does."""
+    if isinstance(value, Mapping):
+        return {name: _template_value(element) for name, element in value.items()}
+    if isinstance(value, list):
+        return [_template_value(element) for element in value]
+    return JsonNumber(json_codec.dumps(value)) if is_number(value) else value
+
+
+def _auth_struct(auth: Mapping[str, Any]) -> Struct:
+    """Return a response's `auth` with Vault Agent's field names. The API's own names work too."""
+    fields = {
+        "ClientToken": auth.get("client_token", ""),
+        "Accessor": auth.get("accessor", ""),
+        "Policies": auth.get("policies") or [],
+        "Metadata": StringMap(auth.get("metadata") or {}),
+        "LeaseDuration": auth.get("lease_duration", 0),
+        "Renewable": auth.get("renewable", False),
+    }
+    return Struct(fields, hidden=auth)

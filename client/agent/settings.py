@@ -1,15 +1,26 @@
 """Parses Vault Agent's configuration file, in HCL or JSON. Does no I/O.
 
-Unsupported settings are all reported by name in one error, because a silently ignored setting would not be enforced.
+An unsupported restriction is an error, because it would not be enforced. Other unknown settings cause warnings.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from holdfast.client.agent.blocks import Block, Blocks, boolean, duration, mode, number, strings, text
+from holdfast.client.agent.blocks import (
+    Block,
+    Blocks,
+    boolean,
+    duration,
+    invalid_configuration,
+    mode,
+    number,
+    string_list,
+    strings,
+    text,
+)
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ProxySettings, proxying
 
 
@@ -33,6 +44,8 @@ class Sink:
     path: str
     mode: int = 0o640
     wrap_ttl_s: float = 0
+    user: str = ""
+    group: str = ""
 
 
 @dataclass(frozen=True)
@@ -43,6 +56,8 @@ class TemplateSettings:
     destination, variable: the output file, or the child program's environment variable.
     mode: the file mode. None keeps an existing file's mode, and uses 0644 for a new file.
     command: run when the output changes; a string is passed to a shell.
+    sandbox: if set, the only directory from which `file` may read.
+    denied_functions: patterns of the functions that the template may not call.
     """
 
     source: str = ""
@@ -59,6 +74,13 @@ class TemplateSettings:
     right: str = ""
     backup: bool = False
     makes_folders: bool = True
+    sandbox: str = ""
+    denied_functions: Sequence[str] = ()
+
+    @property
+    def name(self) -> str:
+        """The destination or the variable, which identifies the template in messages."""
+        return self.destination or self.variable
 
 
 @dataclass(frozen=True)
@@ -83,6 +105,8 @@ class AgentSettings:
     interval_s: the polling interval for secrets that have no lease and cannot be watched.
     renew_at: the fraction of its lifetime after which a non-renewable secret or a certificate is replaced.
     retries: how often a failed render is retried before the agent exits, if `exits` is set.
+    ca_directory, skip_verify: `ca_path` and `tls_skip_verify` of the `vault` block.
+    problems, warnings: one message for each invalid setting, and for each ignored or risky setting.
     """
 
     client: Mapping[str, Any] = field(default_factory=dict)
@@ -93,11 +117,15 @@ class AgentSettings:
     proxy: ProxySettings = field(default_factory=ProxySettings)
     pid_file: str = ""
     once: bool = False
-    log_level: str = "info"
+    log_level: str = ""
     interval_s: float = 300.0
     renew_at: float = 0.9
     exits: bool = False
     retries: int = 12
+    ca_directory: str = ""
+    skip_verify: bool = False
+    problems: Sequence[str] = ()
+    warnings: Sequence[str] = ()
 
 
 _CLIENT = {
@@ -122,10 +150,21 @@ _TEMPLATE = {
     "right_delimiter": ("right", text),
     "backup": ("backup", boolean),
     "create_dest_dirs": ("makes_folders", boolean),
+    "sandbox_path": ("sandbox", text),
+    "function_denylist": ("denied_functions", string_list),
+    "function_blacklist": ("denied_functions", string_list),
 }
-_VARIABLE = {name: _TEMPLATE[name] for name in ("contents", "source", "error_on_missing_key")} | {
-    "left_delimiter": _TEMPLATE["left_delimiter"],
-    "right_delimiter": _TEMPLATE["right_delimiter"],
+_VARIABLE = {
+    name: _TEMPLATE[name]
+    for name in (
+        "contents",
+        "source",
+        "error_on_missing_key",
+        "left_delimiter",
+        "right_delimiter",
+        "sandbox_path",
+        "function_denylist",
+    )
 }
 _METHOD = {
     "type": ("type", text),
@@ -134,6 +173,12 @@ _METHOD = {
     "min_backoff": ("min_backoff_s", duration),
     "max_backoff": ("max_backoff_s", duration),
     "exit_on_err": ("exits", boolean),
+}
+_SINK = {
+    "path": ("path", text),
+    "mode": ("mode", mode),
+    "owner": ("user", lambda value: str(int(number(value)))),
+    "group": ("group", lambda value: str(int(number(value)))),
 }
 _TOP = {
     "pid_file": ("pid_file", text),
@@ -145,13 +190,23 @@ _SIGNALS = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIG
 
 def read(source: str) -> AgentSettings:
     """Parse a configuration. Raises LocalError with one line per problem."""
-    blocks = Blocks(source)
+    settings = parse_files({"": source})
+    if settings.problems:
+        raise invalid_configuration(settings.problems)
+    return settings
+
+
+def parse_files(sources: Mapping[str, str]) -> AgentSettings:
+    """Parse the texts of configuration files, by their names. Invalid settings are listed in the result's `problems`.
+
+    Raises LocalError for a syntax error."""
+    blocks = Blocks(sources)
     top = blocks.top()
     top_values = top.settings(_TOP)
     method, sinks = _auto_auth(top)
     program = _program(top)
     templates = [*_templates(top), *_variables(top)]
-    client, retries = _client(top)
+    client, connection = _client(top)
     more: dict[str, Any] = {}
     for block in top.blocks("template_config", most=1):
         more |= block.settings(
@@ -173,7 +228,7 @@ def read(source: str) -> AgentSettings:
         proxy=proxy,
         **top_values,
         **more,
-        **retries,
+        **connection,
     )
     if method is None and sinks:
         blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
@@ -181,10 +236,9 @@ def read(source: str) -> AgentSettings:
         blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
     if any(template.variable for template in templates) and program is None:
         blocks.refuse(None, "env_template needs an exec block, whose program gets the variables")
-    if not (sinks or templates or program or proxy.listeners):
+    if not (sinks or templates or program or proxy.listeners or blocks.problems):
         blocks.refuse(None, "there is nothing to do: add a template, an auto_auth.sink, a listener, or an exec block")
-    blocks.check()
-    return settings
+    return replace(settings, problems=blocks.problems, warnings=blocks.warnings)
 
 
 def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
@@ -198,20 +252,22 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
             mount = values.get("mount", "").strip("/").removeprefix("auth/") or type_
             method = Method(**{**values, "type": type_, "mount": mount}, config=child.config())
             child.ends()
-        for child in block.blocks("sink", config=True):
+        parents = [block, *block.blocks("sinks")]  # JSON configurations have "sinks": [{"sink": {...}}]
+        for child in [sink for parent in parents for sink in parent.blocks("sink", config=True)]:
             values = child.settings({"type": ("type", text), "wrap_ttl": ("wrap_ttl_s", duration)})
             if (child.label or values.pop("type", "")) != "file":
                 child.refuse('type must be "file"')
             values.pop("type", None)
             config = child.inner("config")
-            inner = config.settings({"path": ("path", text), "mode": ("mode", mode)})
+            inner = config.settings(_SINK)
             config.ends()
             child.ends()
             if "path" not in inner:
                 child.refuse("config.path is missing")
             else:
                 sinks.append(Sink(**inner, **values))
-        block.ends()
+        for parent in parents:
+            parent.ends()
     return method, sinks
 
 
@@ -224,9 +280,9 @@ def _templates(top: Block) -> list[TemplateSettings]:
             exec_block.ends()
         if not values.get("destination"):
             block.refuse("destination is missing")
-        _check_source(block, values)
         block.ends("wait")  # changes are always written immediately, one file at a time
-        templates.append(TemplateSettings(**values))
+        if _has_source(block, values):
+            templates.append(TemplateSettings(**values))
     return templates
 
 
@@ -236,15 +292,18 @@ def _variables(top: Block) -> list[TemplateSettings]:
         values = block.settings(_VARIABLE)
         if not block.label or "=" in block.label or "\0" in block.label:
             block.refuse("the variable's name is missing")
-        _check_source(block, values)
         block.ends()
-        templates.append(TemplateSettings(**values, variable=block.label))
+        if _has_source(block, values):
+            templates.append(TemplateSettings(**values, variable=block.label))
     return templates
 
 
-def _check_source(block: Block, values: Mapping[str, Any]) -> None:
-    if bool(values.get("source")) == ("contents" in values):
+def _has_source(block: Block, values: Mapping[str, Any]) -> bool:
+    """Return whether a template has exactly one source of its text, and record an error otherwise."""
+    valid = not values.get("contents") if values.get("source") else "contents" in values
+    if not valid:
         block.refuse("needs either source or contents")
+    return valid
 
 
 def _program(top: Block) -> Program | None:
@@ -279,11 +338,13 @@ def _retries(value: Any) -> int:
 
 
 def _client(top: Block) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Read the `vault` block: the fields of ClientConfig, and those of AgentSettings."""
     for block in top.blocks("vault", most=1):
-        client, retries = block.settings(_CLIENT), dict[str, Any]()
+        client = block.settings(_CLIENT)
+        connection = block.settings({"ca_path": ("ca_directory", text), "tls_skip_verify": ("skip_verify", boolean)})
         for retry_block in block.blocks("retry", most=1):
-            retries = retry_block.settings({"num_retries": ("retries", _retries)})
+            connection |= retry_block.settings({"num_retries": ("retries", _retries)})
             retry_block.ends()
         block.ends()
-        return {name: value for name, value in client.items() if value}, retries
+        return {name: value for name, value in client.items() if value}, connection
     return {}, {}

@@ -2,23 +2,30 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
-import hashlib
-import hmac
-import json
-import re
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+import os
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn
 
-import yaml
-
-from holdfast.common import json_codec
+from holdfast.client.agent.blocks import InvalidValue, mode
+from holdfast.client.agent.functions import consul_template, sprig
+from holdfast.client.agent.functions.time_layout import RFC3339, format_time
+from holdfast.client.local_errors import LocalError
+from holdfast.common import sockaddr
 from holdfast.common.gotemplate.functions import Function
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.render import Template
-from holdfast.common.gotemplate.values import text
+from holdfast.common.gotemplate.values import from_bytes, to_bytes
 from holdfast.proto.errors import Unauthenticated
+
+if TYPE_CHECKING:
+    from holdfast.client.agent.secrets import Secrets
+    from holdfast.client.agent.settings import TemplateSettings
+
+FUNCTIONS: Mapping[str, Function] = {**consul_template.FUNCTIONS, **sprig.FUNCTIONS}
+"""The functions that depend only on their arguments."""
 
 
 def parse_template(
@@ -27,176 +34,117 @@ def parse_template(
     """Parse a template that may call FUNCTIONS and `functions`. Raises TemplateError.
 
     Rendering propagates Unauthenticated, so that the agent logs in again."""
-    return Template(
-        source, {**FUNCTIONS, **functions}, strict=strict, left=left, right=right, propagate=(Unauthenticated,)
-    )
+    functions = {**FUNCTIONS, **functions}
+    return Template(source, functions, strict=strict, left=left, right=right, binary=True, propagate=(Unauthenticated,))
 
 
-def _decoded(data: str, decode: Callable[[str], bytes]) -> str:
-    try:
-        return decode(data + "=" * (-len(data) % 4)).decode()
-    except (binascii.Error, ValueError):
-        raise TemplateError("the value is not base64-encoded text") from None
+@dataclass(frozen=True)
+class FileWrite:
+    """One call of `writeToFile`."""
+
+    path: str
+    content: str = field(repr=False)
+    user: str
+    group: str
+    mode: int
+    append: bool
 
 
-def _parsed(name: str, parse: Callable[[Any], Any]) -> Function:
-    def parse_it(value: Any) -> Any:
+@dataclass(frozen=True)
+class Rendering:
+    """A template's output, and the further files that it asked to write."""
+
+    spec: TemplateSettings
+    text: str = field(repr=False)
+    writes: tuple[FileWrite, ...]
+
+
+class AgentTemplate:
+    """A configured template, bound to its sources of data. Raises LocalError if it cannot be read or parsed."""
+
+    def __init__(
+        self, spec: TemplateSettings, secrets: Secrets, environment: Mapping[str, str], wall_clock: Callable[[], float]
+    ) -> None:
+        self._spec = spec
+        self._environment = environment
+        self._wall_clock = wall_clock
+        self._scratch = consul_template.new_scratch()
+        self._writes: list[FileWrite] = []
+        functions: dict[str, Function] = {
+            **FUNCTIONS,
+            "secret": secrets.secret,
+            "secrets": secrets.names,
+            "pkiCert": lambda *arguments: secrets.certificate(*arguments, destination=spec.destination),
+            "env": lambda name: environment.get(name, ""),
+            "mustEnv": self._require_variable,
+            "envOrDefault": lambda name, default: environment.get(name, default),
+            "executeTemplate": lambda name, data=None: self._template.render_named(name, data),
+            "file": self._read_file,
+            "scratch": lambda: self._scratch,
+            "sockaddr": lambda *words: sockaddr.evaluate(f"{{{{ {' '.join(words)} }}}}"),
+            "timestamp": self._timestamp,
+            "writeToFile": self._write_to_file,
+        }
+        denied = [name for name in functions if any(fnmatchcase(name, pattern) for pattern in spec.denied_functions)]
+        functions |= dict.fromkeys(denied, _deny)
         try:
-            return parse(value)
-        except (ValueError, TypeError, RecursionError, yaml.YAMLError):
-            raise TemplateError(f"{name}: the value cannot be parsed") from None
+            source = from_bytes(Path(spec.source).read_bytes()).removeprefix("\ufeff") if spec.source else spec.contents
+            self._template: Template = parse_template(
+                source, functions, strict=spec.strict, left=spec.left, right=spec.right
+            )
+        except TemplateError as error:
+            raise LocalError(f"the template for {spec.name}: {error}.", field="template") from None
+        except (OSError, ValueError):
+            raise LocalError(f"cannot read the template {spec.source}.", field="template") from None
 
-    return parse_it
-
-
-def _boolean(value: str) -> bool:
-    if value in ("1", "t", "T", "true", "TRUE", "True"):
-        return True
-    if value in ("0", "f", "F", "false", "FALSE", "False"):
-        return False
-    raise ValueError
-
-
-def _json(value: Any, indent: int | None = None) -> str:
-    """Encode JSON with sorted keys, as Go does."""
-    return json_codec.dumps(_sorted(value), indent=indent)
-
-
-def _sorted(value: Any) -> Any:
-    if isinstance(value, Mapping):
-        return {str(name): _sorted(value[name]) for name in sorted(value, key=str)}
-    if type(value) is float and value.is_integer():
-        return int(value)
-    return [_sorted(item) for item in value] if isinstance(value, list | tuple | range) else value
-
-
-def _escaped(encoded: str) -> str:
-    """Escape HTML characters in JSON, as Go does by default."""
-    return encoded.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
-
-
-class _Yaml(yaml.SafeDumper):
-    """Writes strings as Go's YAML library does: ambiguous ones in double quotes, multi-line ones as blocks."""
-
-
-def _yaml_text(dumper: yaml.SafeDumper, value: str) -> yaml.ScalarNode:
-    tag = "tag:yaml.org,2002:str"
-    if "\n" in value:
-        return dumper.represent_scalar(tag, value, style="|")
-    plain = dumper.resolve(yaml.ScalarNode, value, (True, False)) == tag  # type: ignore[no-untyped-call]
-    return dumper.represent_scalar(tag, value, style=None if plain else '"')
-
-
-_Yaml.add_representer(str, _yaml_text)
-
-
-def _to_yaml(value: Any) -> str:
-    dumped: str = yaml.dump(value, Dumper=_Yaml, default_flow_style=False, allow_unicode=True, sort_keys=True)
-    return dumped.removesuffix("\n").removesuffix("\n...")
-
-
-def _indent(spaces: int, value: str) -> str:
-    return "\n".join(" " * spaces + line if line else line for line in value.split("\n"))
-
-
-def _loop(*bounds: int) -> Sequence[int]:
-    """Return the integers up to, but excluding, the last argument."""
-    if len(bounds) not in (1, 2) or bounds[-1] - (bounds[0] if len(bounds) == 2 else 0) > 100_000:
-        raise TemplateError("loop takes one or two numbers")
-    return range(*bounds)
-
-
-def _arithmetic(operate: Callable[[Any, Any], Any]) -> Function:
-    def calculate(second: Any, first: Any) -> Any:
-        """Apply a template's arithmetic function, with the piped value as its left operand."""
+    def render(self) -> Rendering:
+        """Render the template without writing any file. Raises LocalError, Unauthenticated or IncompleteCertificate."""
+        self._scratch, self._writes = consul_template.new_scratch(), []
         try:
-            return operate(first, second)
-        except (TypeError, ZeroDivisionError):
-            raise TemplateError("an operand is not a number, or the divisor is zero") from None
+            text = self._template.render()
+            to_bytes(text)
+        except TemplateError as error:
+            raise LocalError(f"the template for {self._spec.name}: {error}", field="template") from None
+        except UnicodeEncodeError:
+            raise LocalError(f"the template for {self._spec.name}: a value is not valid Unicode") from None
+        return Rendering(self._spec, text, tuple(self._writes))
 
-    return calculate
+    def _require_variable(self, name: str) -> str:
+        if not self._environment.get(name):
+            raise TemplateError(f"the variable {name} is not set, or is empty")
+        return self._environment[name]
 
-
-def _divide(one: Any, other: Any) -> Any:
-    return int(one / other) if isinstance(one, int) and isinstance(other, int) else one / other
-
-
-def _pattern(pattern: str) -> re.Pattern[str]:
-    try:
-        return re.compile(pattern)
-    except re.error:
-        raise TemplateError("the regular expression is invalid") from None
-
-
-def _replaced(pattern: str, into: str, value: str) -> str:
-    return _pattern(pattern).sub(lambda found: _expanded(found, into), value)
-
-
-def _expanded(found: re.Match[str], into: str) -> str:
-    """Replace `$1` and `${name}` with the text of the matched groups."""
-
-    def group(named: re.Match[str]) -> str:
-        name = named[1] or named[2]
-        try:
-            return found[int(name) if name.isdigit() else name] or ""
-        except IndexError:
+    def _read_file(self, path: str) -> str:
+        if not path:
             return ""
+        self._check_sandbox(path)
+        try:
+            return from_bytes(Path(path).read_bytes())
+        except OSError as error:
+            raise TemplateError(f"file: cannot read {path}: {error.strerror}") from None
 
-    return re.sub(r"\$(?:\{(\w+)\}|(\w+))", group, into)
+    def _check_sandbox(self, path: str) -> None:
+        sandbox = self._spec.sandbox
+        if sandbox and not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(sandbox)):
+            raise TemplateError(f"{path} is outside of sandbox_path")
+
+    def _timestamp(self, layout: str = RFC3339) -> str:
+        return str(int(self._wall_clock())) if layout == "unix" else format_time(layout, self._wall_clock())
+
+    def _write_to_file(self, path: str, user: str, group: str, permissions: str, *arguments: str) -> str:
+        """Record a write. `arguments` are the content, optionally preceded by flags such as "append,newline"."""
+        if len(arguments) not in (1, 2) or not all(isinstance(word, str) for word in (path, user, group, *arguments)):
+            raise TemplateError("writeToFile takes these strings: path, user, group, mode, optional flags, and content")
+        try:
+            file_mode = mode(permissions)
+        except InvalidValue as expected:
+            raise TemplateError(f"the fourth argument of writeToFile must be {expected}") from None
+        flags = arguments[0] if len(arguments) == 2 else ""
+        content = arguments[-1] + "\n" * ("newline" in flags)
+        to_bytes(content)
+        self._writes.append(FileWrite(os.path.realpath(path), content, user, group, file_mode, "append" in flags))
+        return ""
 
 
-def _title(value: str) -> str:
-    return re.sub(r"(^|[\s])(\w)", lambda found: found[1] + found[2].upper(), value)
-
-
-def _hashed(name: str) -> Function:
-    return lambda value: hashlib.new(name, value.encode(), usedforsecurity=False).hexdigest()
-
-
-FUNCTIONS: Mapping[str, Function] = {
-    "base64Decode": lambda value: _decoded(value, base64.b64decode),
-    "base64Encode": lambda value: base64.b64encode(value.encode()).decode(),
-    "base64URLDecode": lambda value: _decoded(value, base64.urlsafe_b64decode),
-    "base64URLEncode": lambda value: base64.urlsafe_b64encode(value.encode()).decode(),
-    "contains": lambda item, values: item in values,
-    "in": lambda values, item: item in values,
-    "containsAll": lambda wanted, values: all(item in values for item in wanted),
-    "containsAny": lambda wanted, values: any(item in values for item in wanted),
-    "containsNone": lambda wanted, values: not any(item in values for item in wanted),
-    "containsNotAll": lambda wanted, values: not all(item in values for item in wanted),
-    "hmacSHA256Hex": lambda message, key: hmac.digest(key.encode(), message.encode(), "sha256").hex(),
-    "indent": _indent,
-    "join": lambda between, values: between.join(map(text, values)),
-    "loop": _loop,
-    "md5sum": _hashed("md5"),
-    "sha256Hex": _hashed("sha256"),
-    "parseBool": _parsed("parseBool", _boolean),
-    "parseFloat": _parsed("parseFloat", float),
-    "parseInt": _parsed("parseInt", int),
-    "parseUint": _parsed("parseUint", int),
-    "parseJSON": _parsed("parseJSON", lambda value: json.loads(value) if value else {}),
-    "parseYAML": _parsed("parseYAML", yaml.safe_load),
-    "regexMatch": lambda pattern, value: _pattern(pattern).search(value) is not None,
-    "regexReplaceAll": _replaced,
-    "replaceAll": lambda old, new, value: value.replace(old, new),
-    "split": lambda between, value: value.strip().split(between) if value.strip() else [],
-    "toJSON": lambda value: _escaped(_json(value)),
-    "toJSONPretty": lambda value: _escaped(_json(value, 2)),
-    "toUnescapedJSON": _json,
-    "toUnescapedJSONPretty": lambda value: _json(value, 2),
-    "toLower": str.lower,
-    "toUpper": str.upper,
-    "toTitle": _title,
-    "toYAML": _to_yaml,
-    "trim": lambda characters, value: value.strip(characters),
-    "trimPrefix": lambda prefix, value: value.removeprefix(prefix),
-    "trimSpace": str.strip,
-    "trimSuffix": lambda suffix, value: value.removesuffix(suffix),
-    "add": _arithmetic(lambda one, other: one + other),
-    "subtract": _arithmetic(lambda one, other: one - other),
-    "multiply": _arithmetic(lambda one, other: one * other),
-    "divide": _arithmetic(_divide),
-    "modulo": _arithmetic(lambda one, other: one % other),
-    "minimum": _arithmetic(min),
-    "maximum": _arithmetic(max),
-}
+def _deny(*_arguments: Any) -> NoReturn:
+    raise TemplateError("the function is disabled by function_denylist")

@@ -120,16 +120,19 @@ class App:
 
     def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
         config = self.config(**overrides)
+        if not self.skips_verification():
+            return make(config)
+        from holdfast.client.cli.tls_skip_verify import WARNING, trust_presented_certificate
+
+        self.warn(WARNING)
+        return make(trust_presented_certificate(config))
+
+    def skips_verification(self, *, default: bool = False) -> bool:
+        """Return whether the flag, the environment or `default` disables TLS verification."""
         skip = self.settings.get("tls_skip_verify")
         if skip is None:
-            skip = lookup(self.environment, "SKIP_VERIFY").lower() in ("1", "t", "true")
-        if not skip:
-            return make(config)
-        from holdfast.client.cli.tls_skip_verify import unverified
-
-        self.warn("TLS certificate verification is disabled: a man-in-the-middle can read the token.")
-        with unverified(config) as trusting:
-            return make(trusting)
+            skip = default or lookup(self.environment, "SKIP_VERIFY").lower() in ("1", "t", "true")
+        return bool(skip)
 
     def config(self, **overrides: Any) -> ClientConfig:
         """Return the client configuration. Flags override the environment, and `overrides` override both."""

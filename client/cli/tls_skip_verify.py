@@ -4,24 +4,21 @@ from __future__ import annotations
 
 import socket
 import ssl
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
-from pathlib import Path
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import expired
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import Unavailable
 
+WARNING = "TLS certificate verification is disabled: a man-in-the-middle can read the token."
+
 _HAS_EXPIRED = 10
 """OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""
 
 
-@contextmanager
-def unverified(config: ClientConfig) -> Iterator[ClientConfig]:
-    """Yield a configuration that trusts the certificate of the first reachable node.
+def trust_presented_certificate(config: ClientConfig) -> ClientConfig:
+    """Return a configuration that trusts the certificate of the first reachable node.
 
     gRPC cannot skip verification, so the node's own certificate is used as the CA. It still rejects an expired
     certificate. Raises Unavailable if no node presents a usable one.
@@ -37,11 +34,7 @@ def unverified(config: ClientConfig) -> Iterator[ClientConfig]:
             if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code == _HAS_EXPIRED:
                 failure = expired(target)
             continue
-        with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
-            file.write(certificate)
-            file.flush()
-            yield replace(config, addresses=target, ca_file=Path(file.name), tls_server_name=name)
-        return
+        return replace(config, addresses=target, ca_file=None, ca_data=certificate, tls_server_name=name)
     raise failure or Unavailable(
         f"no TLS certificate was received from {', '.join(config.targets)}. Is the node running?"
     )

@@ -20,8 +20,12 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _text(dumper: _Dumper, value: str) -> yaml.ScalarNode:
-    quoted = "'" if _OTHER.fullmatch(value) else None
-    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=quoted)
+    """Represent a string. PyYAML quotes a multi-line string if a literal block cannot hold it exactly."""
+    if re.search("[\x85\u2028\u2029]", value):  # line breaks in YAML 1.1 only
+        style = '"'
+    else:
+        style = "|" if "\n" in value else "'" if _OTHER.fullmatch(value) else ""
+    return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=style or None)
 
 
 def _number(dumper: _Dumper, value: SpelledFloat) -> yaml.ScalarNode:

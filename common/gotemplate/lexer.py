@@ -27,9 +27,11 @@ _TOKEN = re.compile(
     r"""(?P<space>[ \t\r\n]+)
       | (?P<string>"(?:[^"\\\n]|\\.)*")
       | (?P<raw>`[^`]*`)
-      | (?P<number>[+-]?(?:0[xX][0-9a-fA-F]+|[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?))
-      | (?P<field>\.[A-Za-z_][A-Za-z0-9_]*)
-      | (?P<variable>\$[A-Za-z0-9_]*)
+      | (?P<character>'(?:[^'\\\n]|\\.)+')
+      | (?P<number>[+-]?(?:0[xX][0-9a-fA-F_]+|0[oObB][0-7_]+
+                          |(?:[0-9][0-9_]*(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?))
+      | (?P<field>\.[^\W\d]\w*)
+      | (?P<variable>\$\w*)
       | (?P<name>[A-Za-z_][A-Za-z0-9_]*)
       | (?P<mark>:=|=|\||\(|\)|,|\.)
     """,
@@ -68,7 +70,7 @@ def tokens(text: str, left: str = "{{", right: str = "}}") -> list[Token]:
             at, trims = comment.end(), comment["trims"] is not None
             continue
         action, at = _action(text, inside, right, line)
-        trims = text[at - len(right) - 2 : at - len(right)] in (" -", "\t-", "\n-")
+        trims = text[at - len(right) - 2 : at - len(right)] in (" -", "\t-", "\n-", "\r-")
         found += action
 
 
@@ -94,8 +96,10 @@ def _action(text: str, at: int, right: str, line: int) -> tuple[list[Token], int
         at = match.end()
 
 
-def string_of(token: Token) -> str:
-    """Return the value of a string literal."""
+def string_of(token: Token, *, binary: bool = False) -> str:
+    """Return the value of a string or character literal.
+
+    binary: octal and `\\x` escapes denote bytes, as in Go, instead of characters."""
     if token.kind == "raw":
         return token.value[1:-1].replace("\r", "")
 
@@ -103,9 +107,13 @@ def string_of(token: Token) -> str:
         octal, hexadecimal, letter = match.groups()
         if letter in _SIMPLE_ESCAPES:
             return _SIMPLE_ESCAPES[letter]
+        if letter == "'" and token.kind == "character":
+            return letter
         code = int(octal, 8) if octal else int(hexadecimal[1:], 16) if hexadecimal else -1
         if not 0 <= code <= 0x10FFFF or 0xD800 <= code <= 0xDFFF:
             refuse("the string has an invalid escape sequence", token.line)
-        return chr(code)
+        is_byte = binary and code >= 0x80 and (octal or hexadecimal[0] == "x")
+        return chr(0xDC00 + code if is_byte else code)
 
-    return _ESCAPE.sub(unescape, token.value[1:-1])
+    value = _ESCAPE.sub(unescape, token.value[1:-1])
+    return value.encode("utf-8", "surrogateescape").decode("utf-8", "surrogateescape") if binary else value

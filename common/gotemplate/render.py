@@ -14,6 +14,7 @@ from holdfast.common.gotemplate.syntax import (
     Call,
     Expression,
     Fields,
+    Include,
     Leave,
     Literal,
     Node,
@@ -24,7 +25,7 @@ from holdfast.common.gotemplate.syntax import (
     Variable,
     parse,
 )
-from holdfast.common.gotemplate.values import member, text, true
+from holdfast.common.gotemplate.values import Method, has_member, member, text, true
 from holdfast.proto.errors import HoldfastError
 
 BYTES_MAX = 16 * 1024 * 1024
@@ -44,6 +45,7 @@ class Template:
     functions: added to Go's predefined functions, or replacing them.
     strict: whether a missing map key is an error.
     left, right: the delimiters of actions, if not "{{" and "}}".
+    binary: whether strings can hold any bytes (see `values.py`).
     propagate: errors of functions that `render` raises unchanged instead of as a TemplateError."""
 
     def __init__(
@@ -54,10 +56,11 @@ class Template:
         strict: bool = False,
         left: str = "",
         right: str = "",
+        binary: bool = False,
         propagate: tuple[type[HoldfastError], ...] = (),
     ) -> None:
         self.functions = {**BUILTINS, **functions}
-        self.nodes = parse(source, self.functions.keys(), left, right)
+        self.tree = parse(source, self.functions.keys(), left, right, binary=binary)
         self.strict = strict
         self.propagate = propagate
 
@@ -65,7 +68,14 @@ class Template:
         """Return the output, with `data` as the initial value of "." and "$". Raises TemplateError.
 
         Without a budget only the output is limited, so pass one for every template that comes from a request."""
-        return _Renderer(self, budget).render(data)
+        try:
+            return _Renderer(self, budget).render(self.tree.nodes, data)
+        except RecursionError:
+            raise TemplateError("templates or values are nested too deeply") from None
+
+    def render_named(self, name: str, data: object = None) -> str:
+        """Return the output of a template that this template defines. Raises TemplateError."""
+        return _Renderer(self, None).render([Include(name, Literal(data), 0)], None)
 
 
 class _Renderer:
@@ -75,8 +85,8 @@ class _Renderer:
         self._parts: list[str] = []
         self._size = 0
 
-    def render(self, data: object) -> str:
-        self._run(self._template.nodes, {"$": data, ".": data})
+    def render(self, nodes: Sequence[Node], data: object) -> str:
+        self._run(nodes, {"$": data, ".": data})
         return "".join(self._parts)
 
     def _charged(self, value: Any) -> Any:
@@ -104,6 +114,11 @@ class _Renderer:
                     self._branch(node, scope)
                 case Range():
                     self._range(node, scope)
+                case Include(name, argument, line):
+                    if name not in self._template.tree.definitions:
+                        raise TemplateError(f"the template {name!r} is not defined", line)
+                    data = self._value(argument, scope)
+                    self._run(self._template.tree.definitions[name], {"$": data, ".": data})
                 case Leave(kind):
                     raise _Left(kind)
 
@@ -141,20 +156,33 @@ class _Renderer:
                 return self._charged(value)
             case Variable(name, line):
                 return self._charged(scope.find(name, line))
-            case Fields(of, names, line):
-                value = scope.find(of.name, line) if isinstance(of, Variable) else self._value(of, scope)
-                for name in names:
-                    if self._template.strict and isinstance(value, Mapping) and name not in value:
-                        raise TemplateError(f"the field {name!r} does not exist", line)
-                    value = self._charged(self._in_line(line, member, value, name))
-                return value
+            case Fields():
+                return self._fields(expression, scope)
             case Call():
                 return self._call(expression, scope)
             case Pipe(first, calls):
                 value = self._value(first, scope)
                 for call in calls:
-                    value = self._call(call, scope, value)
+                    value = (
+                        self._call(call, scope, value) if isinstance(call, Call) else self._fields(call, scope, value)
+                    )
                 return value
+
+    def _fields(self, chain: Fields, scope: _Scope, *piped: Any) -> Any:
+        of, line = chain.of, chain.line
+        value = scope.find(of.name, line) if isinstance(of, Variable) else self._value(of, scope)
+        for position, name in enumerate(chain.names, 1):
+            if self._template.strict and isinstance(value, Mapping) and not has_member(value, name):
+                raise TemplateError(f"the field {name!r} does not exist", line)
+            value = self._in_line(line, member, value, name, what=name)
+            last = position == len(chain.names)
+            arguments = [*(self._value(argument, scope) for argument in chain.arguments), *piped] if last else []
+            if isinstance(value, Method):
+                value = self._in_line(line, value.function, *arguments, what=name)
+            elif arguments:
+                raise TemplateError(f"the field {name!r} takes no arguments: only functions do", line)
+            self._charged(value)
+        return value
 
     def _call(self, call: Call, scope: _Scope, *piped: Any) -> Any:
         arguments = itertools.chain((self._value(argument, scope) for argument in call.arguments), piped)
@@ -178,7 +206,7 @@ class _Renderer:
             if isinstance(error, self._template.propagate):
                 raise
             raise TemplateError(f"{what}: {error.message}", line) from None
-        except (TypeError, ValueError, AttributeError, KeyError, IndexError, OverflowError):
+        except (TypeError, ValueError, AttributeError, KeyError, IndexError, ArithmeticError):
             # Not chained: the cause may quote a secret.
             raise TemplateError(f"invalid arguments for {what}", line) from None
 

@@ -6,8 +6,8 @@ Function names are checked here, so an unsupported function is rejected before a
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from holdfast.common.gotemplate.lexer import Token, refuse, string_of, tokens
 
@@ -29,11 +29,12 @@ class Variable:
 
 @dataclass(frozen=True)
 class Fields:
-    """A chain of field accesses, such as `.Data.user`."""
+    """A chain of field accesses, such as `.Data.user`. arguments: those of the last name, if that is a method."""
 
     of: Expression
     names: tuple[str, ...]
     line: int
+    arguments: tuple[Expression, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -50,7 +51,7 @@ class Pipe:
     """A pipeline: each call receives the preceding value as its last argument."""
 
     value: Expression
-    calls: tuple[Call, ...]
+    calls: tuple[Call | Fields, ...]
 
 
 Expression = Literal | Variable | Fields | Call | Pipe
@@ -100,23 +101,42 @@ class Leave:
     kind: str
 
 
-Node = Output | Show | Branch | Range | Leave
+@dataclass(frozen=True)
+class Include:
+    """A `template` or `block` action, which renders a named template with `data` as its "."."""
 
-_UNSUPPORTED = ("define", "template", "block")
+    name: str
+    data: Expression
+    line: int
+
+
+Node = Output | Show | Branch | Range | Leave | Include
+
+
+@dataclass(frozen=True)
+class Tree:
+    """A parsed template, and the named templates that it defines."""
+
+    nodes: Sequence[Node]
+    definitions: Mapping[str, Sequence[Node]]
+
+
 _CONSTANTS = {"true": True, "false": False, "nil": None}
 
 
-def parse(text: str, functions: Collection[str], left: str = "{{", right: str = "}}") -> Sequence[Node]:
-    """Parse a template. functions: the names that it may call. Raises TemplateError."""
-    reader = _Reader(tokens(text, left or "{{", right or "}}"), functions)
+def parse(text: str, functions: Collection[str], left: str = "{{", right: str = "}}", *, binary: bool = False) -> Tree:
+    """Parse a template. functions: the names that it may call. binary: as in `string_of`. Raises TemplateError."""
+    reader = _Reader(tokens(text, left or "{{", right or "}}"), functions, binary=binary)
     body, ended = reader.body(within=0)
     if ended is not None:
         refuse(f'unexpected "{ended.value}": no block is open', ended.line)
-    return body
+    return Tree(body, reader.definitions)
 
 
 class _Reader:
-    def __init__(self, found: Sequence[Token], functions: Collection[str]) -> None:
+    def __init__(self, found: Sequence[Token], functions: Collection[str], *, binary: bool) -> None:
+        self.definitions: dict[str, Sequence[Node]] = {}
+        self._binary = binary
         self._tokens = found
         self._functions = functions
         self._at = 0
@@ -140,9 +160,10 @@ class _Reader:
             if word in ("else", "end"):
                 self._at += 1
                 return nodes, token
-            if word in _UNSUPPORTED:
-                refuse(f'"{word}" is not supported: write the template\'s text where it is used', token.line)
-            if word in ("if", "with"):
+            if word in ("define", "template", "block"):
+                self._at += 1
+                nodes += self._named_template(token, within)
+            elif word in ("if", "with"):
                 self._at += 1
                 nodes.append(self._branch(word, within, loops))
             elif word == "range":
@@ -157,6 +178,23 @@ class _Reader:
             else:
                 nodes.append(self._show())
         return nodes, None
+
+    def _named_template(self, keyword: Token, within: int) -> list[Include]:
+        """Parse a `define`, a `template` or a `block`, which is both. Return the nodes to render in its place."""
+        self._space()
+        token = self._take()
+        if token.kind not in ("string", "raw"):
+            refuse(f'"{keyword.value}" must be followed by a quoted name', keyword.line)
+        name = string_of(token)
+        self._space()
+        data = Literal(None) if keyword.value == "define" or self._stops() else self._pipeline()
+        self._ends()
+        if keyword.value != "template":
+            self.definitions[name], ended = self.body(within=within + 1)
+            if ended is None or ended.value != "end":
+                refuse(f'"{keyword.value}" has no "end"', keyword.line)
+            self._ends()
+        return [] if keyword.value == "define" else [Include(name, data, keyword.line)]
 
     def _branch(self, kind: str, within: int, loops: int) -> Branch:
         names, value = self._declared()
@@ -219,11 +257,11 @@ class _Reader:
         return (), self._pipeline()
 
     def _pipeline(self) -> Expression:
-        value, calls = self._command(), list[Call]()
+        value, calls = self._command(), list[Call | Fields]()
         while self._next.value == "|" and self._next.kind == "mark":
             line = self._take().line
             into = self._command()
-            if not isinstance(into, Call):
+            if not isinstance(into, Call | Fields):
                 refuse('"|" must be followed by a function', line)
             calls.append(into)
         return Pipe(value, tuple(calls)) if calls else value
@@ -232,17 +270,13 @@ class _Reader:
         """Parse a function call or a single operand."""
         self._space()
         token = self._next
-        if token.kind == "name" and token.value not in _CONSTANTS:
-            self._at += 1
-            function = self._function(token)
-            arguments: list[Expression] = []
-            while self._spaced() and not self._stops():
-                arguments.append(self._operand())
-            return Call(function, tuple(arguments), token.line)
         value = self._operand()
-        if self._spaced() and not self._stops():
-            refuse("a value is followed by another: only functions take arguments", token.line)
-        return value
+        arguments: list[Expression] = []
+        while self._spaced() and not self._stops():
+            if (token.value == "(" and not isinstance(value, Fields)) or not isinstance(value, Call | Fields):
+                refuse("a value is followed by another: only functions take arguments", token.line)
+            arguments.append(self._operand())
+        return replace(value, arguments=tuple(arguments)) if arguments and isinstance(value, Call | Fields) else value
 
     def _function(self, token: Token) -> str:
         if token.value not in self._functions:
@@ -254,7 +288,11 @@ class _Reader:
         value: Expression
         match token.kind:
             case "string" | "raw":
-                value = Literal(string_of(token))
+                value = Literal(string_of(token, binary=self._binary))
+            case "character":
+                if len(character := string_of(token)) != 1:
+                    refuse("single quotes hold one character: use double quotes for a string", token.line)
+                value = Literal(ord(character))
             case "number":
                 value = Literal(_number(token))
             case "name" if token.value in _CONSTANTS:
@@ -317,10 +355,14 @@ def _number(token: Token) -> int | float:
     text = token.value
     if len(text) > 1000:
         refuse("the number is too long", token.line)
-    if "x" in text.lower():
-        return int(text, 16)
-    if not set(text) & set(".eE"):
-        return int(text)
-    if math.isinf(number := float(text)):
+    try:
+        if set(text) & set("xXoObB"):
+            return int(text, 0)
+        if not set(text) & set(".eE"):
+            return int(text, 8 if text.lstrip("+-").startswith("0") else 10)
+        number = float(text)
+    except ValueError:
+        refuse("the number is invalid", token.line)
+    if math.isinf(number):
         refuse("the number is too large", token.line)
     return number

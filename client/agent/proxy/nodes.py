@@ -92,6 +92,7 @@ class Nodes:
         self,
         config: ClientConfig,
         *,
+        verify: bool = True,
         clock: Callable[[], float] = elapsed_s,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
@@ -100,6 +101,8 @@ class Nodes:
         self._patience_s = min(config.timeout_s, REQUEST_AGE_S_MAX)
         self._silence_s = config.attempt_timeout_s
         self._tls = _tls(config)
+        if not verify:
+            self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE
         self._clock = clock
         self._sleep = sleep
         self._first = 0
@@ -243,7 +246,7 @@ def _reason(problem: Exception) -> str:
 
 def _tls(config: ClientConfig) -> ssl.SSLContext:
     try:
-        data = None if config.ca_file is None else _text(config.ca_file)
+        data = (config.ca_data or None) if config.ca_file is None else _text(config.ca_file)
         context = client_context(cadata=data)
         if config.client_cert_file is not None:
             context.load_cert_chain(config.client_cert_file, config.client_key_file)

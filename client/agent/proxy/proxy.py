@@ -31,6 +31,7 @@ class Proxy:
     own: returns the agent's token, or "" while it has none.
     ended: called when a node reports that this token is invalid.
     quits: called when a client requests that the agent exit.
+    verify: whether the nodes' certificates are verified.
     """
 
     def __init__(
@@ -41,6 +42,7 @@ class Proxy:
         own: Callable[[], str],
         ended: Callable[[], None],
         quits: Callable[[], None],
+        verify: bool = True,
     ) -> None:
         self._settings = settings
         self._agents = own
@@ -48,7 +50,7 @@ class Proxy:
         self._ended = ended
         self._quits = quits
         self._namespace = config.namespace if settings.prepends else ""
-        self._nodes = Nodes(config)
+        self._nodes = Nodes(config, verify=verify)
         self._cache = LeaseCache(self._nodes.send, self._own, elapsed_s) if settings.keeps else None
         self.metrics = Metrics()
         self._listeners: list[Listener] = []

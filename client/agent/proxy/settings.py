@@ -155,13 +155,13 @@ def _listener(block: Block) -> ListenerSettings | None:
         block.refuse('address must be a host and a port, such as "127.0.0.1:8100"')
         return None
     host = match[1].strip("[]") or "0.0.0.0"  # noqa: S104  (what Vault takes it for)
-    if tls is None and not is_loopback(host):
-        block.refuse(
-            "other machines can reach this address, so tokens would be sent unencrypted: listen on 127.0.0.1,"
-            " or set tls_cert_file and tls_key_file"
-        )
-    elif tls is None and not values.get("plain"):
+    if tls is None and not values.get("plain"):
         block.refuse("set tls_cert_file and tls_key_file, or tls_disable = true")
+    elif tls is None and not is_loopback(host):
+        block.warn(
+            "other machines can reach this address, so tokens and secrets cross the network unencrypted: listen on"
+            " 127.0.0.1, or set tls_cert_file and tls_key_file"
+        )
     return ListenerSettings(host=host, port=int(match[2]), tls=tls, **more)
 
 

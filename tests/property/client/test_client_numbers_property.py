@@ -35,10 +35,21 @@ def test_indented_json_is_that_of_python_with_the_numbers_as_they_were(text: str
 
 @given(TEXTS | NUMBERS | st.sampled_from(["17e3", "0o17", "1_000", "yes", "N", "2024-01-02", "12:30", "~"]))
 def test_text_stays_text_in_yaml(text: str) -> None:
-    assert yaml.safe_load(to_yaml({"a": text})) == {"a": text}
+    assert yaml.safe_load(to_yaml({"a": text}) + "\n") == {"a": text}
 
 
 def test_text_is_quoted_where_any_parser_takes_it_for_something_else() -> None:
     for text in ("17e3", "0o17", "1_000", "yes", "N", "2024-01-02", "12:30", "3.10"):
         assert to_yaml([text]) == f"- '{text}'"
     assert to_yaml(["v10.0.0.1", "db-1", json_codec.loads("3.10")]) == "- v10.0.0.1\n- db-1\n- 3.10"
+
+
+@given(text=st.text("a -#:\n\r\t\x85\u2028"))
+def test_multi_line_strings_survive_yaml_output(text: str) -> None:
+    assert yaml.safe_load(to_yaml({"a": text}) + "\n") == {"a": text}
+
+
+def test_pem_is_a_literal_block_in_yaml_output() -> None:
+    assert to_yaml({"csr": "-----BEGIN X-----\nAAAA\n-----END X-----"}) == (
+        "csr: |-\n  -----BEGIN X-----\n  AAAA\n  -----END X-----"
+    )

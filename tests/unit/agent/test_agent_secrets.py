@@ -1,12 +1,18 @@
 """What the agent has read holds as long as it holds: leases are renewed, through an outage too, and one template that
 cannot be filled keeps no other waiting."""
 
+import json
 from collections.abc import Callable
+from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.client.agent.agent import Agent
 from holdfast.client.agent.secrets import RETRY_S, Secrets
@@ -171,3 +177,91 @@ template {{ contents = "b" destination = "{tmp_path}/b" command = "echo >> {tmp_
     assert agent._run_once() is None
     assert not agent._failures
     assert ((tmp_path / "blocked").read_text(), (tmp_path / "late" / "token").read_text()) == ("a", "hfs.t")
+
+
+def offline_agent(*templates: dict[str, Any], **settings: Any) -> Agent:
+    agent = Agent(read(json.dumps({"template": templates, **settings})), ClientConfig(token="t"), {})
+    agent._token_due_s = float("inf")
+    return agent
+
+
+def test_rendering_again_neither_appends_again_nor_runs_the_command(tmp_path: Path) -> None:
+    def write(name: str, flags: str) -> str:
+        return f'{{{{ file "{tmp_path}/input" | writeToFile "{tmp_path}/{name}" "" "" "0600" "{flags}" }}}}'
+
+    agent = offline_agent(
+        {
+            "contents": write("bundle", "") + write("bundle", "append") + write("log", "append"),
+            "destination": f"{tmp_path}/out",
+            "command": f"echo >> {tmp_path}/runs",
+        }
+    )
+    for value in "aabb":
+        (tmp_path / "input").write_text(value)
+        agent._render_all()
+    assert [(tmp_path / name).read_text() for name in ("bundle", "log", "runs")] == ["bb", "ab", "\n\n"]
+
+
+@pytest.mark.parametrize(
+    ("action", "restriction", "words"),
+    [
+        ('file "HOME/missing"', {}, "cannot read"),
+        ('file "HOME/inside/link"', {"sandbox_path": "HOME/inside"}, "outside of sandbox_path"),
+        ('sprig_upper "a"', {"function_denylist": ["sprig_*"]}, "disabled by function_denylist"),
+        ('writeToFile "HOME/key" "" "" "rw" "a"', {}, "must be a mode"),
+    ],
+)
+def test_a_failing_template_writes_no_file(
+    tmp_path: Path, action: str, restriction: dict[str, Any], words: str
+) -> None:
+    (tmp_path / "inside").mkdir()
+    (tmp_path / "inside/link").symlink_to(__file__)
+    contents = f'{{{{ writeToFile "HOME/key" "" "" "0600" "a" }}}}{{{{ {action} }}}}'
+    template = json.dumps({"contents": contents, "destination": "HOME/out", **restriction})
+    with pytest.raises(LocalError, match=words):
+        offline_agent(json.loads(template.replace("HOME", str(tmp_path))))._render_all()
+    assert [path.name for path in tmp_path.iterdir()] == ["inside"]
+
+
+def test_a_stored_certificate_is_replaced_when_it_nears_expiry(tmp_path: Path) -> None:
+    key, name = Ed25519PrivateKey.generate(), x509.Name.from_rfc4514_string("CN=a")
+    validity = (datetime.fromtimestamp(seconds, UTC) for seconds in (1000, 2000))
+    stored = x509.CertificateBuilder(name, name, key.public_key(), 1, *validity).sign(key, None)
+    (tmp_path / "a.pem").write_bytes(stored.public_bytes(Encoding.PEM))
+    cluster = Cluster(**{"pki/issue/web": LogicalResponse({"certificate": "new"})})
+
+    def certificate(secrets: Secrets) -> str:
+        secrets.begin()
+        return str(secrets.certificate("pki/issue/web", "common_name=a", destination=f"{tmp_path}/a.pem")["Cert"])
+
+    running = cluster.secrets()
+    assert certificate(running) == (tmp_path / "a.pem").read_text()
+    assert running.due_s == 900
+    cluster.now = 901
+    assert [certificate(running), certificate(cluster.secrets())] == ["new", "new"]
+
+
+def test_a_created_token_is_cached_for_its_ttl_and_dropped_with_the_agents_token() -> None:
+    cluster = Cluster(
+        **{"auth/token/create": LogicalResponse(None, auth={"client_token": "t", "lease_duration": 1000})}
+    )
+    secrets = cluster.secrets()
+    assert secrets.secret("auth/token/create", "")["Auth"]["ClientToken"] == "t"
+    assert secrets.due_s == 900
+    secrets.forget_leases()
+    secrets.secret("auth/token/create", "")
+    assert cluster.count("auth/token/create") == 2
+
+
+def test_tls_skip_verify_follows_a_node_that_starts_late_and_changes_its_certificate(tmp_path: Path) -> None:
+    template = {"contents": f'{{{{ file "{tmp_path}/input" }}}}', "destination": f"{tmp_path}/out"}
+    agent = offline_agent(template, vault={"tls_skip_verify": True})
+    presented = [Unavailable("down"), *(replace(agent._config, tls_server_name=name) for name in ("old", "new"))]
+    with mock.patch("holdfast.client.agent.agent.trust_presented_certificate", side_effect=presented):
+        agent._run_once()
+        agent._run_once()  # fails too: the input is missing
+        (tmp_path / "input").touch()
+        agent._run_once()
+        agent._run_once()  # asks for no certificate: nothing has failed
+    assert (agent._failures, agent._client.token, agent._secrets._client) == (0, "t", agent._client)
+    assert agent._client._state.config.tls_server_name == "new"

@@ -6,6 +6,7 @@ import stat
 from pathlib import Path
 
 import pytest
+from support.command import carry_out
 
 from holdfast.client.agent import files
 from holdfast.client.agent.agent import Agent
@@ -155,7 +156,7 @@ def test_listeners_are_those_of_vaults_agent() -> None:
     [
         ('listener "tcp" {}', "set tls_cert_file and tls_key_file, or tls_disable = true"),
         ('listener "tcp" { address = "{{ GetPrivateIP }}:1" }', "address must be a host and a port"),
-        ('listener "tcp" { address = ":8100" tls_disable = true }', "other machines can reach"),
+        ('listener "tcp" { address = ":8100" }', "set tls_cert_file and tls_key_file, or tls_disable = true"),
         ('listener "unix" { tls_disable = true }', "the path of the socket"),
         ('listener "tcp" { tls_cert_file = "c" }', "must be set together"),
         (
@@ -166,7 +167,7 @@ def test_listeners_are_those_of_vaults_agent() -> None:
         ('listener "tcp" { tls_disable = true role = "x" }', "role must be"),
         ('listener "quic" {}', 'type must be "tcp" or "unix"'),
         ('listener "tcp" { tls_disable = true } api_proxy { use_auto_auth_token = true }', "needs an auto_auth.method"),
-        ('listener "tcp" { tls_disable = true } cache { persist "kubernetes" {} }', "cache.persist is not supported"),
+        ('listener "tcp" { tls_disable = true x_forwarded_for_authorized_addrs = "::1" }', "is not supported"),
     ],
 )
 def test_a_listener_that_would_not_be_as_it_says_is_refused(text: str, words: str) -> None:
@@ -178,15 +179,14 @@ def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
     with pytest.raises(LocalError) as raised:
         read(
             'listener "tcp" { address = "0.0.0.0:1" tls_disable = 1 }\napi_proxy { use_auto_auth_token = "x" }\n'
-            "vault { tls_skip_verify = true }\n"
+            "vault { tls_skip_verify = 7 }\n"
             'template { destination = "x" perms = 640 colour = "red" }\nenv_template "X" { contents = "" }\n'
             'auto_auth { sink "file" { dh_type = "curve25519" config = {} } }\nexec { restart_on_secret_changes = "x" }'
         )
     said = raised.value.message
     for words in (
-        "line 1: listener: other machines can reach this address",
         'line 2: api_proxy.use_auto_auth_token must be true, false or "force"',
-        "line 3: vault.tls_skip_verify is not supported: set ca_cert to the cluster's CA",
+        "line 3: vault.tls_skip_verify must be true or false",
         "line 4: template.colour is not supported",
         'line 4: template.perms must be a mode, such as "0640"',
         "line 4: template: needs either source or contents",
@@ -218,7 +218,7 @@ def test_a_file_that_does_not_fit_together_is_refused(text: str, words: str) -> 
     ("text", "words"),
     [
         ('auto_auth { method "alicloud" {} }', "the type alicloud is not supported; use one of approle, aws, azure"),
-        ('auto_auth { method "jwt" { config = { colour = "red" } } }', "jwt does not take colour"),
+        ('auto_auth { method "jwt" { config = { colour = "red" } } }', "jwt needs path"),
         ("", "no token is set"),
     ],
 )
@@ -282,3 +282,41 @@ def test_a_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
         files.write(tmp_path, "a")
     with pytest.raises(LocalError, match="no such user"):
         files.write(tmp_path / "x", "a", user="nobody-of-this-name")
+
+
+def test_harmless_and_risky_settings_are_accepted_with_warnings(caplog: pytest.LogCaptureFixture) -> None:
+    settings = read(
+        'disable_mlock = true\nvault { tls_skip_verify = "true" ca_cert_file = "x" }\n'
+        'cache { persist "kubernetes" {} }\nlistener "tcp" { address = "0.0.0.0:8100" tls_disable = true }\n'
+        'auto_auth { method "jwt" { config = { path = "p" jwt_read_period = "1s" } }\n'
+        'sinks = [{ sink = { type = "file" dh_type = "" config = { path = "t" owner = 0 group = "1" } } }] }'
+    )
+    assert [warning.split(": ")[:2] for warning in settings.warnings] == [
+        ["line 1", "disable_mlock is ignored"],
+        ["line 2", "vault.ca_cert_file is ignored"],
+        ["line 3", "cache.persist is ignored"],
+        ["line 4", "listener"],
+    ]
+    assert (settings.skip_verify, settings.sinks[0].user, settings.sinks[0].group) == (True, "0", "1")
+    Agent(settings, ClientConfig(), {})
+    assert "jwt ignores jwt_read_period" in caplog.text
+
+
+def test_check_reports_the_problems_of_all_files_and_templates_together(tmp_path: Path) -> None:
+    (tmp_path / "a.hcl").write_text(
+        'ui = true\nvault { ca_cert = "/none" tls_skip_verify = true }\nauto_auth { method "oci" {} }\n'
+        'template { contents = "{{ key 1 }}" destination = "one" }'
+    )
+    (tmp_path / "b.json").write_text('{"template": [{"contents": "{{ if 1 }}", "destination": "two", "perm": "0600"}]}')
+    ended = carry_out({}, tmp_path, f"agent -config={tmp_path} -check -log-level=debug")
+    assert ended.code == 1
+    for words in (
+        "Warning: TLS certificate verification is disabled",
+        "a.hcl, line 1: ui is ignored",
+        "b.json, line 1: template.perm is not supported",
+        "the type oci is not supported",
+        "cannot read the CA file /none",
+        'the template for one: line 1: the function "key"',
+        'the template for two: line 1: "if" has no "end"',
+    ):
+        assert words in ended.err

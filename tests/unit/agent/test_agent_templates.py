@@ -5,12 +5,14 @@ from typing import Any
 
 import pytest
 
+from holdfast.client.agent.functions.time_layout import format_time
 from holdfast.client.agent.templates import parse_template
 from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.common.gotemplate.values import JsonNumber
 
 SECRET = {
     "Data": {
-        "data": {"user": "ada", "password": 'p"<&>', "port": 5432, "tags": ["b", "a"]},
+        "data": {"user": "ada", "password": 'p"<&>', "port": JsonNumber("5432"), "tags": ["b", "a"]},
         "metadata": {"version": 3},
     },
     "LeaseDuration": 3600,
@@ -56,6 +58,9 @@ WITH = '{{ with secret "secret/data/db" }}'
         ('{{ if in (split " " "a b") "b" }}in{{ end }}{{ if "ab" | contains "b" }}, too{{ end }}', "in, too"),
         (WITH + '{{ printf "%T %T %T" .Data.data.user .Data.data.port .Data.data.tags }}{{ end }}',
          "string json.Number []interface {}"),
+        (WITH + '{{ $p := .Data.data.port }}{{ eq $p 5432 }} {{ gt $p 600 }} {{ add 1 $p }} '
+         '{{ printf "%d" $p }}{{ end }}',
+         "true true 5433 5432"),  # Vault Agent fails here, or prints an error marker
         ('{{ parseJSON "[1e3, 2.50]" | toJSON }}', "[1000,2.5]"),
         ("{{ len `a b` }}{{ not 0 }}{{ or 0 `x` }}{{ ne 1 2 }}", "3truextrue"),
         ("{{ with $s := secret `secret/data/db` }}{{ $s.LeaseDuration }}{{ $.x }}{{ end }}", "3600<no value>"),
@@ -73,11 +78,13 @@ def test_other_marks_may_stand_around_actions() -> None:
     ("source", "words"),
     [
         ('a\n{{ key "x" }}', 'line 2: the function "key" is not supported'),
-        ('{{ define "x" }}{{ end }}', '"define" is not supported'),
+        ('{{ define "x" }}', '"define" has no "end"'),
+        ("{{ 09 }}", "number is invalid"),
         ("{{ if true }}", '"if" has no "end"'),
         ("{{ end }}", "no block is open"),
         ("{{ .x", "does not end"),
-        ("{{ 'a' }}", "invalid character"),
+        ("{{ 'ab' }}", "one character"),
+        ("{{ # }}", "invalid character"),
         ("{{ break }}", "range"),
         ("{{ 1 2 }}", "only functions"),
         ("{{ }}", "missing"),
@@ -98,6 +105,11 @@ def test_what_cannot_be_is_refused_before_anything_is_read(source: str, words: s
         (WITH + "{{ .Data.data.password | parseInt }}{{ end }}", "parseInt"),
         (WITH + "{{ .Data.data.password.x }}{{ end }}", "no fields"),
         ("{{ $x }}", "undefined variable"),
+        ('{{ template "x" }}', "'x' is not defined"),
+        ('{{ define "x" }}{{ template "x" }}{{ end }}{{ template "x" }}', "nested too deeply"),
+        (WITH + "{{ .Data.data.password | base64Decode }}{{ end }}", "not valid base64"),
+        (WITH + "{{ .Data.data.password 1 }}{{ end }}", "takes no arguments"),
+        ('{{ regexMatch ")" "" }}', "regular expression is invalid"),
         ('{{ eq 1 "1" }}', "different types"),
         ('{{ lt "a" 1 }}', "cannot be ordered"),
         ("{{ join 1 }}", "invalid arguments for join"),
@@ -108,3 +120,10 @@ def test_an_error_names_the_line_and_no_secret(source: str, words: str) -> None:
         rendered(source, strict=True)
     assert 'p"' not in str(raised.value)
     assert raised.value.__cause__ is None
+
+
+def test_a_time_layout_is_expanded_as_in_go() -> None:
+    layout = "Mon Monday Jan January _2 2 02 002 06 2006 1 01 3 03 15 4:5 04:05 PM pm .000 .999999 Z07:00 -0700 MST"
+    assert format_time(layout, 1709644029.25) == (
+        "Tue Tuesday Mar March  5 5 05 065 24 2024 3 03 1 01 13 7:9 07:09 PM pm .250 .25 Z +0000 UTC"
+    )

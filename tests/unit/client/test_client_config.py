@@ -2,10 +2,12 @@
 
 import stat
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from holdfast.client import ClientConfig, LocalError
+from holdfast.client.channels import credentials
 from holdfast.client.config import TOKEN_FILE_NAME, parse_address, read_token_file, write_token_file
 
 
@@ -132,3 +134,21 @@ def test_a_token_file_that_cannot_be_written_is_a_local_error(tmp_path: Path) ->
 
 def test_an_address_without_a_port_has_the_one_of_its_purpose() -> None:
     assert [parse_address("https://node-4/"), parse_address("node-4", 8201)] == ["node-4:8200", "node-4:8201"]
+
+
+def test_the_ca_comes_from_a_file_else_from_pem_text_else_from_a_directory(tmp_path: Path) -> None:
+    def pem(body: str) -> str:
+        return f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----"
+
+    (tmp_path / "directory").mkdir()
+    (tmp_path / "directory/ca.pem").write_text(pem("directory"))
+    (tmp_path / "ca.pem").write_text(pem("file"))
+    environment = {"VAULT_CACERT": f"{tmp_path}/ca.pem", "VAULT_CACERT_BYTES": pem("text")}
+    environment["VAULT_CAPATH"] = f"{tmp_path}/directory"
+    for variable, source in zip(list(environment), ("file", "text", "directory"), strict=True):
+        with mock.patch("grpc.ssl_channel_credentials") as create:
+            credentials(ClientConfig.from_environment(environment, home=tmp_path))
+        assert create.call_args.kwargs["root_certificates"].decode().strip() == pem(source)
+        del environment[variable]
+    with pytest.raises(LocalError, match="no PEM certificate"):
+        ClientConfig.from_environment({"VAULT_CACERT_BYTES": "ca.pem"}, home=tmp_path)

@@ -134,3 +134,17 @@ def test_silence_at_the_end_does_not_hide_what_a_node_said_before() -> None:
 def test_a_message_that_is_too_large_is_not_sent_again() -> None:
     failure = translate(Rpc(grpc.StatusCode.RESOURCE_EXHAUSTED, "Received message larger than max (9 vs. 4)"), "a:1")
     assert type(failure.error) is errors.InvalidArgument
+
+
+@pytest.mark.parametrize(
+    ("code", "text"),
+    [
+        (grpc.StatusCode.UNKNOWN, "Received http2 header with status: 500"),
+        (grpc.StatusCode.UNAVAILABLE, "Received http2 header with status: 502"),
+        (grpc.StatusCode.UNAVAILABLE, "failed to connect; Cannot check peer: missing selected ALPN property."),
+    ],
+)
+def test_a_load_balancer_without_http2_is_named_as_the_cause(code: grpc.StatusCode, text: str) -> None:
+    failure = translate(Rpc(code, text), "a:1")
+    assert "must use HTTP/2" in failure.error.message
+    assert failure.may_have_acted is ("failed to connect" not in text)
