@@ -7,6 +7,7 @@ the requests with the stored name, and they are authorized as usual.
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
@@ -23,6 +24,9 @@ from holdfast.storage.transaction import Transaction
 STORED_NAME_PATH = "sys/internal/stored-name"
 
 REQUESTS_MAX = 8
+
+NAME_TAKEN = {"kind": "name_taken"}
+"""The error details for a creation whose name is stored in a spelling that the caller may not write."""
 
 _FIELDS = {
     "requests": Texts(
@@ -99,7 +103,8 @@ class StoredNames:
             # A second object would take over the requests of clients that use this spelling for the first.
             raise PermissionDenied(
                 "permission denied: the name is stored in another letter case, which the token's policies do not allow"
-                " writing"
+                " writing",
+                details=NAME_TAKEN,
             )
         return Response(data={"name": ""})
 
@@ -120,5 +125,6 @@ class StoredNames:
         name_folders = getattr(self._engines[route.mount.type], "name_folders", lambda _: ())
         view, spellings = txn.view(route.view_prefix), list[str]()
         for folder in name_folders(route.spec.pattern):
-            spellings += await find_spellings(view, folder, route.fields[capture])
+            with contextlib.suppress(InvalidArgument):  # too long to be stored; the error would reveal the mount
+                spellings += await find_spellings(view, folder, route.fields[capture])
         return _Lookup(operation, route, capture, spellings)

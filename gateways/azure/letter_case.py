@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from holdfast.core.mounts.stored_names import REQUESTS_MAX, STORED_NAME_PATH
+from holdfast.core.mounts.stored_names import NAME_TAKEN, REQUESTS_MAX, STORED_NAME_PATH
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.vault import AzureResponse, Vault
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
@@ -34,7 +34,7 @@ async def serve_in_any_case(vault: Vault, serve: Callable[[Vault], Awaitable[Azu
         failure = error
     try:
         is_renamed = await _use_stored_name(vault, index, [f"{operation} {path}" for operation, path in vault.sent])
-    except (Unauthenticated, PermissionDenied):  # the first attempt used up the token, or the caller is locked out
+    except Unauthenticated:  # the first attempt used up the token
         is_renamed = False
     if not is_renamed:
         raise failure
@@ -67,7 +67,13 @@ async def _use_stored_name(vault: Vault, index: int, requests: Sequence[str]) ->
     if not requests:
         return False
     path = vault.asked.path
-    stored = (await vault.send(Operation.READ, STORED_NAME_PATH, {"requests": list(requests[:REQUESTS_MAX])}))["name"]
+    try:
+        response = await vault.send(Operation.READ, STORED_NAME_PATH, {"requests": list(requests[:REQUESTS_MAX])})
+    except PermissionDenied as error:
+        if error.details == NAME_TAKEN:
+            raise
+        return False  # a network rule on sys/ must not block the requests that it does not cover
+    stored = response["name"]
     if stored.lower() != path[index].lower():
         return False
     vault.asked = msgspec.structs.replace(vault.asked, path=(*path[:index], stored, *path[index + 1 :]))

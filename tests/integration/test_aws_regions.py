@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 import yaml
-from botocore.exceptions import ClientError
+from botocore.exceptions import BotoCoreError, ClientError
 from support.aws_clients import REGION, AwsAccount
-from support.running import Running, eventually, running_cluster
+from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.replication import promote
@@ -73,3 +73,31 @@ def test_a_secret_reaches_another_region_and_stands_alone_there_when_that_was_pr
     aws.remove_regions_from_replication(SecretId="app", RemoveReplicaRegions=["eu-west-1"])
     assert "ReplicationStatus" not in aws.describe_secret(SecretId="app")
     aws.delete_secret(SecretId="app")
+
+
+@pytest.mark.slow
+def test_a_performance_secondary_can_serve_only_its_replicas() -> None:
+    separate = configured(aws={"region": REGION, "replicas_only": True}, workers=1)
+    with running_cluster(1) as here, running_cluster(1, separate) as there:
+        aws = AwsAccount(here).client()
+        aws.create_secret(Name="home", SecretString="a")
+        aws.create_secret(Name="shared", SecretString="b", AddReplicaRegions=[{"Region": REGION}])
+        replica = AwsAccount(there).client(attempts=1)
+        replica.create_secret(Name="own", SecretString="the cluster is not a secondary yet")
+
+        with here.client() as primary, there.client() as secondary:
+            path = "sys/replication/performance"
+            primary.logical.write(f"{path}/primary/enable", {})
+            token = primary.logical.write(f"{path}/primary/secondary-token", {"id": REGION}).data["token"]
+            secondary.logical.write(f"{path}/secondary/enable", {"token": token, "confirm": "local"})
+
+        def names() -> list[str]:
+            try:
+                return [secret["Name"] for secret in replica.list_secrets()["SecretList"]]
+            except (ClientError, BotoCoreError):  # during the initial copy
+                return []
+
+        eventually(lambda: names() == ["shared"], "the secondary lists its replica", every_s=0.5)
+        assert replica.get_secret_value(SecretId="shared")["SecretString"] == "b"
+        assert code(replica.get_secret_value, SecretId="home") == "ResourceNotFoundException"
+        assert code(replica.put_secret_value, SecretId="shared", SecretString="c") == "InvalidParameterException"

@@ -62,4 +62,5 @@ def _collected() -> Iterator[tuple[Metric, tuple[str, ...]]]:
             if cls.__module__ == module.__name__ and not issubclass(cls, CallMeter):
                 for method in filter(inspect.isgeneratorfunction, vars(cls).values()):
                     if method.__annotations__.get("return") == "Iterator[Metric]":
-                        yield from ((family, family._labelnames) for family in method(Placeholder(1)))
+                        arguments = [Placeholder(1)] * method.__code__.co_argcount
+                        yield from ((family, family._labelnames) for family in method(*arguments))

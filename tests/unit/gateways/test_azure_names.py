@@ -49,7 +49,7 @@ class Azure:
         headers = [(b"host", b"kv.example.com"), (b"authorization", f"Bearer {token or self.node.token}".encode())]
         scope = {"method": method, "raw_path": path.encode(), "query_string": b"api-version=7.6", "headers": headers}
         gateway = AzureGateway(Interceptor(meter=Meter(), runtime=self.node.runtime), handle, AzureConfig())
-        await gateway(scope | {"extensions": {}}, receive, send)
+        await gateway(scope | {"extensions": {}, "client": ("127.0.0.1", 50000)}, receive, send)
         return sent[0]["status"], json.loads(sent[1]["body"] or b"null")
 
     async def ok(self, method: str, path: str, body: Any = None, token: str = "") -> Any:
@@ -161,6 +161,14 @@ async def test_a_caller_without_rights_cannot_tell_which_spellings_exist() -> No
     for name in ("Db", "DB"):
         await azure.store(name)
         assert await responses() == before
+
+
+async def test_a_network_rule_on_sys_does_not_block_writes() -> None:
+    azure = await new_vault()
+    rule = {"path": "sys/internal/*", "cidrs": "10.0.0.0/8", "mode": "enforced", "force": True}
+    await azure.node.ask("update", "sys/network-rules/rule/admin", rule)
+    await azure.ok("PUT", "/secrets/Db", {"value": "1"})
+    assert (await azure("GET", "/secrets/db"))[0] == 404, "the rule denies the lookup"
 
 
 def test_the_search_matches_whole_names_and_only_ascii_case() -> None:
