@@ -187,7 +187,11 @@ class AsyncClient(ClientBase):
             raise RuntimeError("this client is closed; create a new one")
         if address not in self._channels:
             config = self._state.config
-            self._channels[address] = aio.secure_channel(address, self._credentials, options(config, address))
+            self._channels[address] = (
+                aio.secure_channel(address, self._credentials, options(config, address))
+                if config.uses_tls(address)
+                else aio.insecure_channel(address, options(config, address))
+            )
         return self._channels[address]
 
 

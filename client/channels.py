@@ -1,4 +1,4 @@
-"""gRPC channel setup: mandatory TLS, keepalive, fast reconnection and message size limits."""
+"""gRPC channel setup: TLS, keepalive, fast reconnection and message size limits."""
 
 from __future__ import annotations
 

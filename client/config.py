@@ -24,6 +24,7 @@ TOKEN_FILE_NAME = ".holdfast-token"  # noqa: S105  a file name
 TOKEN_BYTES_MAX = 8192
 """The maximum size of a token or a token file, in bytes."""
 
+_PLAIN = "http://"
 _PREFIXES = ("HOLDFAST", "VAULT", "BAO")
 
 
@@ -32,8 +33,8 @@ class ClientConfig:
     """The settings of a client. Immutable; use `dataclasses.replace` to derive a changed copy.
 
     addresses: the nodes' API addresses, `host:port` or `https://host:port`, as a sequence or a comma-separated string.
-        The first is used until it fails. Calls about one node (seal status, unseal, seal, health) always go to the
-        first.
+        `http://host:port` connects without TLS. The first is used until it fails. Calls about one node (seal status,
+        unseal, seal, health) always go to the first.
     token: sent with every call; omitted from repr.
     ca_file: the cluster's CA certificate (PEM), or None for gRPC's built-in public roots.
     ca_data: CA certificates as PEM text, used if `ca_file` is None.
@@ -68,7 +69,7 @@ class ClientConfig:
 
     def __post_init__(self) -> None:
         given = self.addresses.split(",") if isinstance(self.addresses, str) else list(self.addresses)
-        parsed = tuple(dict.fromkeys(parse_address(address) for address in given if address.strip()))
+        parsed = tuple(dict.fromkeys(_normalize(address) for address in given if address.strip()))
         if not parsed:
             raise LocalError("no node address was given; set HOLDFAST_ADDR to host:port.", field="addresses")
         object.__setattr__(self, "addresses", parsed)
@@ -101,7 +102,15 @@ class ClientConfig:
     def targets(self) -> tuple[str, ...]:
         """The addresses as `host:port`, in the given order and without duplicates."""
         assert not isinstance(self.addresses, str)
-        return tuple(self.addresses)
+        return tuple(dict.fromkeys(address.removeprefix(_PLAIN) for address in self.addresses))
+
+    def uses_tls(self, target: str) -> bool:
+        """Return whether connections to one of `targets` use TLS. They do if it was given both with and without."""
+        return target in self.addresses or _PLAIN + target not in self.addresses
+
+    def url(self, target: str) -> str:
+        """Return one of `targets` as a URL."""
+        return f"https://{target}" if self.uses_tls(target) else _PLAIN + target
 
     @classmethod
     def from_environment(
@@ -169,15 +178,15 @@ def read_ca_directory(directory: Path) -> str:
 
 
 def parse_address(text: str, port: int = DEFAULT_PORT) -> str:
-    """Normalize an address to `host:port`. The `https://` prefix is optional, and `port` is the default port.
+    """Normalize an address to `host:port`. The scheme is dropped, and `port` is the default port.
 
     Raises LocalError for another scheme, a path, or an invalid port.
     """
     address = text.strip()
     scheme, separator, rest = address.partition("://")
     if separator:
-        if scheme.lower() != "https":
-            raise LocalError(f"{address}: Holdfast requires TLS; use https://host:port.", field="addresses")
+        if scheme.lower() not in ("https", "http"):
+            raise LocalError(f"{address}: unsupported scheme; use https://host:port.", field="addresses")
         address = rest.rstrip("/")
     match = re.fullmatch(r"(\[[0-9a-fA-F:.]+(?:%\w+)?\]|[^\s:/@\[\]]+)(?::(\d{1,5}))?", address)
     if match is None or not 0 < int(match[2] or port) < 65536:
@@ -185,6 +194,11 @@ def parse_address(text: str, port: int = DEFAULT_PORT) -> str:
             f"{text.strip()!r} is not a valid address; use host:port or https://host:port.", field="addresses"
         )
     return f"{match[1]}:{int(match[2] or port)}"
+
+
+def _normalize(address: str) -> str:
+    """Return `host:port`, with the prefix `http://` if the address has it."""
+    return (_PLAIN if address.strip().lower().startswith(_PLAIN) else "") + parse_address(address)
 
 
 def checked_token(text: str) -> str:

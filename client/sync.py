@@ -224,5 +224,9 @@ class Client(ClientBase):
             raise RuntimeError("this client is closed; create a new one")
         if address not in self._channels:
             config = self._state.config
-            self._channels[address] = grpc.secure_channel(address, self._credentials, options(config, address))
+            self._channels[address] = (
+                grpc.secure_channel(address, self._credentials, options(config, address))
+                if config.uses_tls(address)
+                else grpc.insecure_channel(address, options(config, address))
+            )
         return self._channels[address]

@@ -76,7 +76,7 @@ class ApiRequest:
             words += ["-H", f'"X-Vault-Wrap-TTL: {int(config.wrap_ttl_s)}s"']
         if config.mfa:
             words += ["-H", shlex.quote(f"X-Vault-MFA: {config.mfa}")]
-        url = f"https://{config.targets[0]}/v1/{quote(self.path.strip('/'), safe='/')}"
+        url = f"{config.url(config.targets[0])}/v1/{quote(self.path.strip('/'), safe='/')}"
         if self.data and self.operation in ("read", "list", "delete"):
             url += "?" + urlencode({name: _parameter(value) for name, value in self.data.items()})
         elif self.data:

@@ -120,7 +120,7 @@ class App:
 
     def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
         config = self.config(**overrides)
-        if not self.skips_verification():
+        if not self.skips_verification() or not any(map(config.uses_tls, config.targets)):
             return make(config)
         from holdfast.client.cli.tls_skip_verify import WARNING, trust_presented_certificate
 

@@ -157,7 +157,7 @@ def report(app: App) -> int:
     failed: dict[str, str] = {}
     for address in app.config().targets:
         try:
-            with app.client(addresses=address) as client:
+            with app.client(addresses=app.config().url(address)) as client:
                 reports.append(client.logical.read(f"{_RULES}/report").data or {})
         except HoldfastError as error:
             failed[address] = error.message

@@ -24,7 +24,9 @@ def trust_presented_certificate(config: ClientConfig) -> ClientConfig:
     certificate. Raises Unavailable if no node presents a usable one.
     """
     failure: Unavailable | None = None
-    for target in config.targets:
+    if not any(map(config.uses_tls, config.targets)):
+        return config
+    for target in filter(config.uses_tls, config.targets):
         host, _, port = target.rpartition(":")
         address = (host.strip("[]"), int(port))
         try:

@@ -97,6 +97,7 @@ class Nodes:
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._targets = config.targets
+        self._url = config.url
         self._name = config.tls_server_name
         self._patience_s = min(config.timeout_s, REQUEST_AGE_S_MAX)
         self._silence_s = config.attempt_timeout_s
@@ -180,7 +181,7 @@ class Nodes:
 
     def _connect(self, target: str, timeout_s: float) -> http.client.HTTPSConnection:
         connection = http.client.HTTPSConnection(target, context=self._tls)
-        setup = Connection(f"https://{target}", tls=self._tls, server_name=self._name)
+        setup = Connection(self._url(target), tls=self._tls, server_name=self._name)
         setup.connect(timeout_s)
         connection.sock = setup.detach()
         return connection

@@ -276,7 +276,7 @@ def test_errors_end_with_1_when_they_are_local_and_2_when_they_are_remote(comman
         ["server"],
         ["status", "-format=xml"],
         ["kv", "get", "-timeout=never", "secret/a"],
-        ["kv", "get", "-address=http://a", "secret/a"],
+        ["kv", "get", "-address=ftp://a", "secret/a"],
         ["kv", "get", f"-ca-cert={tmp_path}/absent", "secret/a"],
     ):
         outcome = command(*local)

@@ -1,6 +1,7 @@
 """Settings: where they come from, what is refused, and that a token is never shown or read from an open file."""
 
 import stat
+from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
@@ -27,7 +28,7 @@ def test_addresses_are_taken_as_people_write_them(written: str, meant: str) -> N
 
 
 @pytest.mark.parametrize(
-    "written", ["http://a:1", "a:0", "a:70000", "a:b", "a/b", "a b", "user@host:1", "::1", "https://"]
+    "written", ["ftp://a:1", "a:0", "a:70000", "a:b", "a/b", "a b", "user@host:1", "::1", "https://"]
 )
 def test_what_is_no_address_is_refused(written: str) -> None:
     with pytest.raises(LocalError) as raised:
@@ -152,3 +153,8 @@ def test_the_ca_comes_from_a_file_else_from_pem_text_else_from_a_directory(tmp_p
         del environment[variable]
     with pytest.raises(LocalError, match="no PEM certificate"):
         ClientConfig.from_environment({"VAULT_CACERT_BYTES": "ca.pem"}, home=tmp_path)
+
+
+def test_only_an_http_address_is_used_without_tls() -> None:
+    config = replace(ClientConfig(addresses="HTTP://a:1/,https://b:2,c:3,http://c:3"), token="t")
+    assert [config.url(target) for target in config.targets] == ["http://a:1", "https://b:2", "https://c:3"]
