@@ -106,17 +106,12 @@ def _refuse_at(text: str, at: int) -> Never:
 
 def heredoc_value(token: Token) -> str:
     """Return a heredoc's value. `<<-` removes the end marker's indentation, if every line has it."""
-    _, source, at = token
+    _, source, _ = token
     found = _TOKEN.match(source)
     assert found is not None
     lines, indent = found["lines"], found["indent"]
     if not found["dash"]:
-        if indent:
-            refuse(
-                at + found.start("indent"),
-                "the end marker of a heredoc may be indented only if the heredoc begins with <<-",
-            )
-        return lines
+        return lines + indent  # as in HCL 1
     parts = lines.split("\n")[:-1]
     if all(part.startswith(indent) for part in parts):
         return "".join(part.removeprefix(indent) + "\n" for part in parts)

@@ -107,7 +107,7 @@ class _Reader:
 
     def _item(self, token: Token, depth: int) -> Item:
         key, labels = _word(token), list[str]()
-        while self.next[0] == "string":
+        while self.next[0] == "string" or (self.next[0] == "name" and self._tokens[self._at + 1][1] == "{"):
             labels.append(_word(self.take()))
         kind, mark, at = self.take()
         if kind == "mark" and mark == "{":

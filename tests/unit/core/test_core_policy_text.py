@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.common import hcl
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.rules import Capability, read
 from holdfast.core.policy.templates import Directive
@@ -82,7 +83,6 @@ def test_an_empty_policy_has_no_rules() -> None:
         ('path "a/{{identity.entity.metadata.}}" { capabilities = [] }', "line 1, column 1", "no such template"),
         ('path "{{identity.entity.id}}*/b" { capabilities = [] }', "line 1, column 1", "last character"),
         ('path "a" { policy = "read" capabilities = [] }', "line 1, column 21", "not both"),
-        ('path "a" { x = <<E\n  E\n}', "line 2, column 1", "may be indented only"),
         ("path ?", "line 1, column 6", "unexpected character"),
         ('path "\\q" {}', "line 1, column 6", "escape"),
         ('path "a" = 1', "line 1, column 10", 'expected "{"'),
@@ -189,3 +189,7 @@ def test_each_item_of_a_list_is_compared(value: object, denied: bool, allowed: b
         {"policies": value}, allowed={"policies": ("web", "sh*")}, denied={}, required=none, fields={}
     )
     assert (not told) == allowed
+
+
+def test_the_end_marker_of_a_plain_heredoc_may_be_indented() -> None:
+    assert hcl.parse("x = <<END\n  text\n  END\n").items[0].value.value == "  text\n  "
