@@ -45,6 +45,9 @@ NODE_ID_RULE = "lower-case letters, digits and inner hyphens, at most 63 charact
 LogLevel = Literal["debug", "info", "warning", "error"]
 LogFormat = Literal["json", "console"]
 
+LOG_ALIASES = {"trace": "debug", "notice": "info", "warn": "warning", "err": "error", "standard": "console"}
+"""Holdfast's equivalent of each of Vault's other log levels and formats."""
+
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9._-]{0,252})?")
 
@@ -101,9 +104,14 @@ class ApiConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown_fiel
     listeners: tuple[ListenerConfig, ...] = ()
 
     @property
+    def scheme(self) -> str:
+        """The scheme of the advertised address."""
+        return "http" if self.tls_disable else "https"
+
+    @property
     def url(self) -> str:
         """The advertised address as a URL."""
-        return f"{'http' if self.tls_disable else 'https'}://{self.advertise}"
+        return f"{self.scheme}://{self.advertise}"
 
 
 class InitialMember(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -406,6 +414,11 @@ def core_settings(config: NodeConfig) -> CoreSettings:
 def disk_reserve_bytes(config: NodeConfig) -> int | None:
     """Return `disk_reserve` in bytes, or None for auto. Raises ValueError if it is invalid."""
     return None if config.disk_reserve == "auto" else size(str(config.disk_reserve))
+
+
+def format_address(address: Address) -> str:
+    """Return host:port, or [IPv6]:port."""
+    return f"[{address.host}]:{address.port}" if ":" in address.host else f"{address.host}:{address.port}"
 
 
 def parse_address(text: str) -> Address:

@@ -6,10 +6,11 @@ the file and the field.
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 import sys
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, get_args
 
@@ -72,29 +73,90 @@ _CHOICES = {
 }
 
 
-def load(path: Path) -> NodeConfig:
-    """Read and validate a node.yaml. Raises ConfigError if it is unreadable, is not YAML or has invalid fields."""
+def load(path: Path, *, warn: Callable[[str], None] = lambda _: None) -> NodeConfig:
+    """Read and validate a node.yaml, or Vault's configuration in a file or a folder.
+
+    warn: receives a message for each ignored or insecure setting.
+    Raises ConfigError, with one line for each problem.
+    """
+    return _load_files(path, _read_files(path), warn)
+
+
+def parse(text: str, path: Path, *, warn: Callable[[str], None] = lambda _: None) -> NodeConfig:
+    """Like `load`, for a file's contents. `path` appears in errors and is the base for relative paths."""
+    return _load_files(path, {path: text}, warn)
+
+
+def convert(path: Path, *, data_dir: str = "") -> tuple[dict[str, Any], list[str]]:
+    """Return the node.yaml document for Vault's configuration, and an explanation of each change.
+
+    data_dir: replaces the path in the storage block, if set. Raises ConfigError.
+    """
+    files = _read_files(path)
+    translation = vault_config.translate(path, files, os.environ, converting=True, data_dir=data_dir)
+    config = _validate_translation(translation, path, _folder_of(files))
+    return translation.document, [*map(str, translation.notes), *_risk_warnings(config, path)]
+
+
+def _read_files(path: Path) -> dict[Path, str]:
+    """Read a file or, as Vault does, a folder's .hcl and .json files in alphabetical order."""
     try:
-        if path.stat().st_size > CONFIG_BYTES_MAX:
-            raise ConfigError(f"{path}: larger than {CONFIG_BYTES_MAX} bytes, so it is not a node configuration")
-        text = path.read_text(encoding="utf-8")
+        if not path.is_dir():
+            return {path: _read_text(path)}
+        names = sorted(file for file in path.iterdir() if file.suffix in (".hcl", ".json") and file.is_file())
+        files = {file: _read_text(file) for file in names if not file.name.startswith((".", "#"))}
     except OSError as error:
-        raise ConfigError(f"{path}: cannot be read: {error.strerror or error}") from error
+        raise ConfigError(f"{error.filename or path}: cannot be read: {error.strerror or error}") from error
+    if not files:
+        raise ConfigError(f"{path}: is a folder without .hcl or .json files; name the configuration file")
+    return files
+
+
+def _read_text(path: Path) -> str:
+    if path.stat().st_size > CONFIG_BYTES_MAX:
+        raise ConfigError(f"{path}: larger than {CONFIG_BYTES_MAX} bytes, so it is not a node configuration")
+    try:
+        return path.read_text(encoding="utf-8")
     except UnicodeDecodeError as error:
         raise ConfigError(f"{path}: not UTF-8 text (byte {error.start})") from error
-    return parse(text, path)
 
 
-def parse(text: str, path: Path) -> NodeConfig:
-    """Parse a node.yaml or a Vault configuration. `path` appears in errors and is the base for relative paths."""
-    document: Any
+def _folder_of(files: Mapping[Path, str]) -> Path:
+    return next(iter(files)).resolve().parent
+
+
+def _load_files(path: Path, files: Mapping[Path, str], warn: Callable[[str], None]) -> NodeConfig:
+    if path not in files or vault_config.is_vault_config(path, files[path]):
+        translation = vault_config.translate(path, files, os.environ)
+        config = _validate_translation(translation, path, _folder_of(files))
+        warnings = [str(note) for note in translation.warnings]
+    else:
+        config, warnings = _validate(_parse_yaml(files[path], path), path, _folder_of(files)), []
+    for warning in (*warnings, *_risk_warnings(config, path)):
+        warn(warning)
+    return config
+
+
+def _risk_warnings(config: NodeConfig, path: Path) -> list[str]:
+    return [f"{path}: {risk.field}: {risk}" for risk in node_risks(config)]
+
+
+def _validate_translation(translation: vault_config.Translation, path: Path, folder: Path) -> NodeConfig:
+    """Validate a translated document. The error lists the problems of both the translation and the document."""
+    errors = [str(note) for note in translation.errors]
+    if translation.document:
+        try:
+            config = _validate(copy.deepcopy(translation.document), path, folder)
+            if not errors:
+                return config
+        except ConfigError as error:
+            errors.append(str(error))
+    raise ConfigError("\n".join(errors))
+
+
+def _parse_yaml(text: str, path: Path) -> dict[str, Any]:
     try:
-        if path.suffix == ".hcl" or (path.suffix == ".json" and vault_config.is_vaults(text)):
-            document = vault_config.document(text)
-        else:
-            document = yaml.load(text, Loader=_StrictLoader)  # noqa: S506 - _StrictLoader is a SafeLoader
-    except vault_config.Unusable as error:
-        raise ConfigError(f"{path} has settings that Holdfast does not support:\n{error}") from None
+        document = yaml.load(text, Loader=_StrictLoader)  # noqa: S506 - _StrictLoader is a SafeLoader
     except yaml.YAMLError as error:
         raise ConfigError(f"{path}: not valid YAML: {_yaml_problem(error)}") from error
     if not isinstance(document, dict):
@@ -102,11 +164,45 @@ def parse(text: str, path: Path) -> NodeConfig:
     _fill_from_environment(document)
     if isinstance(lock := document.get("memory_lock"), bool):  # YAML reads on and off as booleans
         document["memory_lock"] = "on" if lock else "off"
+    return document
+
+
+def _validate(document: dict[str, Any], path: Path, folder: Path) -> NodeConfig:
+    """Convert and complete a document. An invalid setting is removed from it, so that the next problem is found too."""
+    problems: dict[str, str] = {}
+    given = None
+    while given is None:
+        try:
+            given = msgspec.convert(document, NodeConfig)
+        except msgspec.ValidationError as error:
+            field, problem = _validation_problem(str(error))
+            problems.setdefault(field, problem)
+            if not _remove_setting(document, field):
+                raise _config_error(path, problems.items()) from error
+    config = _complete(given, folder)
+    found = [*problems.items(), *(entry for entry in _problems(given, config) if entry[0] not in problems)]
+    if not found and config.insecure_settings == "forbid":
+        found = [(risk.field, f"{FORBIDDEN}; {risk}") for risk in node_risks(config)]
+    if found:
+        raise _config_error(path, found)
+    return config
+
+
+def _remove_setting(document: dict[str, Any], field: str) -> bool:
+    """Remove the setting at a path such as `api.listeners[0].bind`. Return whether it was found."""
+    *parents, last = re.findall(r"[^.\[\]]+", field)
+    section: Any = document
     try:
-        config = msgspec.convert(document, NodeConfig)
-    except msgspec.ValidationError as error:
-        raise ConfigError(f"{path}: {_validation_problem(str(error))}") from error
-    return _complete(config, path)
+        for key in parents:
+            section = section[int(key) if isinstance(section, list) else key]
+        del section[last]  # fails for an entry of a list, whose removal would shift the positions in later messages
+    except (LookupError, TypeError, ValueError):
+        return False
+    return True
+
+
+def _config_error(path: Path, problems: Iterable[tuple[str, str]]) -> ConfigError:
+    return ConfigError("\n".join(f"{path}: {field}: {problem}" for field, problem in problems))
 
 
 def _fill_from_environment(document: dict[str, Any]) -> None:
@@ -147,8 +243,8 @@ _AT = re.compile(r" - at `(key in )?\$([^`]*)`$")
 _FIELD = re.compile(r"^Object (?:missing required|contains unknown) field `([^`]*)`")
 
 
-def _validation_problem(message: str) -> str:
-    """Rewrite a msgspec error to begin with the field's path, as in `api.tls.cert_file: ...`."""
+def _validation_problem(message: str) -> tuple[str, str]:
+    """Split a msgspec error into the field's path, such as `api.tls.cert_file`, and the problem."""
     at = _AT.search(message)
     path = at.group(2).lstrip(".") if at else ""
     problem = _AT.sub("", message)
@@ -157,12 +253,11 @@ def _validation_problem(message: str) -> str:
         problem = "missing" if "missing" in problem else "unknown field; check its spelling and indentation"
     elif choices := _CHOICES.get(path):
         problem = f"must be one of {', '.join(choices)}"
-    return f"{path or 'the document'}: {problem}"
+    return path or "the document", problem
 
 
-def _complete(config: NodeConfig, path: Path) -> NodeConfig:
-    """Fill in derived defaults, resolve paths and validate constraints between fields."""
-    folder = path.resolve().parent
+def _complete(config: NodeConfig, folder: Path) -> NodeConfig:
+    """Fill in derived defaults, and resolve paths against `folder`."""
     cluster, api_tls = _complete_cluster(config.cluster, folder, folder / config.data_dir), config.api.tls
     api = msgspec.structs.replace(
         config.api,
@@ -174,7 +269,7 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
     providers = {
         name: provider_credentials.with_paths_from(entry, folder) for name, entry in config.seal.providers.items()
     }
-    complete = msgspec.structs.replace(
+    return msgspec.structs.replace(
         config,
         api=api,
         cluster=cluster,
@@ -183,12 +278,6 @@ def _complete(config: NodeConfig, path: Path) -> NodeConfig:
         hsm=config.hsm and provider_credentials.with_paths_from(config.hsm, folder),
         data_dir=str(folder / config.data_dir),
     )
-    problems = _problems(config, complete)
-    if not problems and config.insecure_settings == "forbid":
-        problems = [(risk.field, f"{FORBIDDEN}; {risk}") for risk in node_risks(complete)]
-    if problems:
-        raise ConfigError("\n".join(f"{path}: {field}: {problem}" for field, problem in problems))
-    return complete
 
 
 def _complete_cluster(cluster: ClusterConfig, folder: Path, data_dir: Path) -> ClusterConfig:

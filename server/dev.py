@@ -1,27 +1,26 @@
-"""`holdfastd dev`: a one-node cluster in a temporary folder.
+"""Development mode: a one-node cluster in a temporary folder, with the real consensus and storage layers.
 
-It uses TLS with new certificates, the real consensus and storage layers, and is initialized through the API port.
+The node is initialized and unsealed before its port opens, so the root token works as soon as the port responds. The
+port accepts both plain HTTP, as Vault's does, and TLS.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import secrets
 import shutil
 import socket
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, cast
+from typing import Any
 
-import grpc
-
-from holdfast.proto.v1 import logical_pb2, sys_pb2
-from holdfast.proto.v1.logical_pb2_grpc import LogicalServiceStub
-from holdfast.proto.v1.sys_pb2_grpc import SysServiceStub
+from holdfast.core.request import Operation, Request
+from holdfast.gateways.grpc.operator_calls import Handle
+from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.config import (
     Address,
     ApiConfig,
@@ -31,22 +30,21 @@ from holdfast.server.config import (
     LogConfig,
     NodeConfig,
     TlsFiles,
+    format_address,
     parse_address,
 )
 from holdfast.server.join.fields import is_ip
 from holdfast.server.lifecycle import run
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.pki import create_ca, issue_node, replace_file
 from holdfast.server.telemetry.logging import configure
 
-if TYPE_CHECKING:
-    from holdfast.proto.v1.logical_pb2_grpc import LogicalServiceAsyncStub
-    from holdfast.proto.v1.sys_pb2_grpc import SysServiceAsyncStub
-
 LOOPBACK = "127.0.0.1"
-EVERYWHERE = ("0.0.0.0", "::")  # noqa: S104  (what people say who run it in a container)
 NODE_ID = "dev"
-INIT_TIMEOUT_S = 30.0
+INIT_TIMEOUT_S = 60.0
 RETRY_S = 0.05
+
+TOKEN_FILES = (".vault-token", ".holdfast-token")
+"""The files in the home folder from which the `vault` and `holdfast` commands read their token."""
 
 PORTS = range(10_000, 12_000)
 """The range searched for free ports. It is below the ephemeral range, so outgoing connections cannot take a chosen port
@@ -65,44 +63,65 @@ _BANNER = """
   export HOLDFAST_CACERT={ca_file}
   export HOLDFAST_TOKEN={root_token}
 
+  For Vault's clients:
+
+{vault_exports}
+
+Unseal Key: {share}
+Root Token: {root_token}
+
   Press Ctrl-C to stop.
 """
 
 
-async def run_dev(
-    *,
-    port: int | None,
-    log_level: str,
-    echo: Callable[[str], None],
-    root_token_id: str = "",
-    listen_address: str = "",
-) -> int:
-    """Run the development node until Ctrl-C, and return the exit code.
+@dataclass(frozen=True, kw_only=True)
+class DevOptions:
+    """The options of a development node.
 
-    echo: prints a message to the user.
-    root_token_id: the root token to use instead of a random one.
     listen_address: the API address, host:port. Defaults to `port`, or a free port, on loopback.
+    root_token_id: the root token to use instead of a random token.
+    store_token: whether the root token is written to TOKEN_FILES.
+    kv_v1: whether secret/ is a version 1 key/value engine.
+    tls_only: whether plain HTTP is rejected.
+    cert_dir: a folder that receives copies of the CA, certificate and key, under Vault's file names.
+    extra_hosts: additional host names and IP addresses for the certificate.
     """
-    with _vanishing_folder() as folder:
-        try:
-            bind = parse_address(listen_address) if listen_address else Address(LOOPBACK, port or 0)
-        except ValueError as error:
-            raise ConfigError(f"invalid listen address: {error}") from None
-        config = _config(folder, bind, log_level)
+
+    port: int | None = None
+    listen_address: str = ""
+    log: LogConfig = field(default_factory=lambda: LogConfig(level="warning", format="console"))
+    root_token_id: str = field(default="", repr=False)
+    store_token: bool = False
+    kv_v1: bool = False
+    tls_only: bool = False
+    cert_dir: Path | None = None
+    extra_hosts: Sequence[str] = ()
+
+
+async def run_dev(options: DevOptions, *, echo: Callable[[str], None]) -> int:
+    """Run the development node until Ctrl-C, and return the exit code. echo: prints a message to the user."""
+    with _temporary_folder() as folder:
+        config = _config(folder, options)
         configure(config.log, node_id=config.node_id)
-        introduction = asyncio.create_task(_introduce(config, echo, root_token_id), name="introduction")
-        running = asyncio.create_task(run(config), name="node")
-        await asyncio.wait({introduction, running}, return_when=asyncio.FIRST_COMPLETED)
-        if running.done():
-            introduction.cancel()
-            await asyncio.wait({introduction})
-        else:
-            introduction.result()
-        return await running
+        ca_file = config.api.tls.ca_file if options.cert_dir is None else _copy_tls(config.api.tls, options.cert_dir)
+        credentials: dict[str, str] = {}
+
+        async def prepare(handle: Handle) -> None:
+            credentials["share"], credentials["root_token"] = await _set_up(handle, options)
+            if options.store_token:
+                _store_token(credentials["root_token"], echo)
+
+        def print_banner() -> None:
+            address = config.api.advertise
+            exports = [f"VAULT_ADDR=https://{address}", f"VAULT_CACERT={ca_file}"]
+            lines = (f"  export {text}" for text in (exports if options.tls_only else [f"VAULT_ADDR=http://{address}"]))
+            echo(_BANNER.format(address=address, ca_file=ca_file, vault_exports="\n".join(lines), **credentials))
+
+        return await run(config, prepare=prepare, on_ready=print_banner)
 
 
 @contextmanager
-def _vanishing_folder() -> Iterator[Path]:
+def _temporary_folder() -> Iterator[Path]:
     """Create a temporary folder with mode 0700, in /dev/shm if available, and remove it on exit."""
     shared_memory = "/dev/shm"  # noqa: S108 - mkdtemp makes the name, and the folder is 0700
     parent = shared_memory if os.access(shared_memory, os.W_OK | os.X_OK) else None
@@ -113,40 +132,43 @@ def _vanishing_folder() -> Iterator[Path]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def _config(folder: Path, bind: Address, log_level: str) -> NodeConfig:
-    every = bind.host in EVERYWHERE
-    host = LOOPBACK if every else bind.host
-    names, addresses = (["localhost"], [LOOPBACK, host]) if is_ip(host) else (["localhost", host], [LOOPBACK])
-    create_ca(folder / "certs", "holdfast dev")
-    files = issue_node(folder / "certs", NODE_ID, names, list(dict.fromkeys(addresses)))
-    tls = TlsFiles(
-        cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(folder / "certs" / "ca.crt")
-    )
+def _config(folder: Path, options: DevOptions) -> NodeConfig:
+    bind = Address(LOOPBACK, options.port or 0)
+    if text := options.listen_address:
+        try:
+            bind = parse_address(f"0.0.0.0{text}" if text.startswith(":") else text)  # noqa: S104  (as in Vault)
+        except ValueError as error:
+            raise ConfigError(f"invalid listen address: {error}") from None
     if bind.port and not _free(bind):
         raise ConfigError(
             f"port {bind.port} is in use; stop the process that listens on it, or choose another port with --port"
+            " or -dev-listen-address"
         )
+    host = LOOPBACK if bind.unspecified else bind.host
+    hosts = dict.fromkeys(("localhost", LOOPBACK, host, *options.extra_hosts))
+    create_ca(folder / "certs", "holdfast dev")
+    files = issue_node(folder / "certs", NODE_ID, [name for name in hosts if not is_ip(name)], [*filter(is_ip, hosts)])
+    tls = TlsFiles(
+        cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(folder / "certs" / "ca.crt")
+    )
     free = _free_ports(2)
     port = bind.port or free[0]
-    api, cluster = _text(host, port), _text(LOOPBACK, free[1])
-    level = cast("Literal['debug', 'info', 'warning', 'error']", log_level)
+    api, cluster = format_address(Address(host, port)), format_address(Address(LOOPBACK, free[1]))
     return NodeConfig(
         node_id=NODE_ID,
         cluster_name="dev",
         data_dir=str(folder / "data"),
-        api=ApiConfig(bind=_text(bind.host, port), advertise=api, tls=tls),
+        api=ApiConfig(
+            bind=format_address(Address(bind.host, port)), advertise=api, tls=tls, tls_optional=not options.tls_only
+        ),
         cluster=ClusterConfig(
             bind=cluster,
             advertise=cluster,
             tls=tls,
             initial_members=(InitialMember(node_id=NODE_ID, cluster_address=cluster, api_address=api),),
         ),
-        log=LogConfig(level=level, format="console"),
+        log=options.log,
     )
-
-
-def _text(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _free(bind: Address) -> bool:
@@ -170,52 +192,51 @@ def _free_ports(count: int) -> list[int]:
     return ports
 
 
-async def _introduce(config: NodeConfig, echo: Callable[[str], None], root_token_id: str) -> None:
-    """Initialize and unseal the node through its API port, and print the connection details."""
-    ca_file = config.api.tls.ca_file
-    credentials = grpc.ssl_channel_credentials(Path(ca_file).read_bytes())  # noqa: ASYNC240 - once, at the start
-    async with grpc.aio.secure_channel(config.api.advertise, credentials) as channel:
-        stub: SysServiceAsyncStub = SysServiceStub(channel)
-        initialized = await _initialize(stub)
-        await stub.Unseal(sys_pb2.UnsealRequest(share=initialized.shares[0]), timeout=INIT_TIMEOUT_S)
-        while not await _active(stub):  # noqa: ASYNC110 - what changes is on the other side of the wire
-            await asyncio.sleep(RETRY_S)
-        token = (
-            await _replace_root(channel, initialized.root_token, root_token_id)
-            if root_token_id
-            else initialized.root_token
-        )
-    echo(_BANNER.format(address=config.api.advertise, ca_file=ca_file, root_token=token))
+def _copy_tls(tls: TlsFiles, folder: Path) -> str:
+    """Copy the TLS files into a folder, and return the path of the CA's copy. Raises FailedPrecondition."""
+    for source, name, mode in (
+        (tls.ca_file, "vault-ca.pem", 0o644),
+        (tls.cert_file, "vault-cert.pem", 0o644),
+        (tls.key_file, "vault-key.pem", 0o600),
+    ):
+        replace_file(folder / name, Path(source).read_bytes(), mode=mode)
+    return str(folder.absolute() / "vault-ca.pem")
 
 
-async def _replace_root(channel: grpc.aio.Channel, made: str, chosen: str) -> str:
-    """Create the requested root token and revoke the generated one."""
-    stub: LogicalServiceAsyncStub = LogicalServiceStub(channel)
-    requests = {"auth/token/create-orphan": {"id": chosen, "policies": ["root"]}, "auth/token/revoke-self": {}}
-    for path, data in requests.items():
-        request = logical_pb2.ExecuteRequest(
-            operation=logical_pb2.OPERATION_WRITE, path=path, data=json.dumps(data).encode()
-        )
-        try:
-            await stub.Execute(request, metadata=(("x-holdfast-token", made),), timeout=INIT_TIMEOUT_S)
-        except grpc.aio.AioRpcError as error:
-            raise ConfigError(f"cannot set the requested root token: {error.details()}") from None
-    return chosen
+def _store_token(token: str, echo: Callable[[str], None]) -> None:
+    """Write the token files. A container may have no writable home folder, so a failure is only reported."""
+    try:
+        for name in TOKEN_FILES:
+            replace_file(Path.home() / name, token.encode(), mode=0o600)
+    except (HoldfastError, RuntimeError) as error:  # RuntimeError: the user has no home folder
+        echo(f"  The root token was not stored: {error}")
 
 
-async def _initialize(stub: SysServiceAsyncStub) -> sys_pb2.InitResponse:
-    """Initialize the cluster, retrying until the node is listening and is the leader."""
-    request = sys_pb2.InitRequest(secret_shares=1, secret_threshold=1)
-    async with asyncio.timeout(INIT_TIMEOUT_S):
-        while True:
-            try:
-                return await stub.Init(request, wait_for_ready=True)
-            except grpc.aio.AioRpcError as error:
-                if error.code() is not grpc.StatusCode.UNAVAILABLE:
-                    raise
+async def _set_up(handle: Handle, options: DevOptions) -> tuple[str, str]:
+    """Initialize, unseal and configure the node. Return its key share and its root token."""
+
+    async def send(path: str, token: str = "", operation: Operation = Operation.UPDATE, **data: Any) -> dict[str, Any]:
+        """Send a request, and repeat it while the node is not yet the active leader."""
+        async with asyncio.timeout(INIT_TIMEOUT_S):
+            while True:
+                try:
+                    return (await handle(Request(operation=operation, path=path, data=data, token=token))).data or {}
+                except HoldfastError as error:
+                    if not error.retryable:
+                        raise
                 await asyncio.sleep(RETRY_S)
 
-
-async def _active(stub: SysServiceAsyncStub) -> bool:
-    health = await stub.Health(sys_pb2.HealthRequest(), timeout=INIT_TIMEOUT_S)
-    return health.state == sys_pb2.HealthResponse.STATE_ACTIVE
+    initialized = await send("sys/init", secret_shares=1, secret_threshold=1)
+    share, token = initialized["keys"][0], initialized["root_token"]
+    await send("sys/unseal", key=share)
+    await send("auth/token/lookup-self", token, Operation.READ)
+    if options.kv_v1:
+        await send("sys/mounts/secret", token, Operation.DELETE)
+        await send("sys/mounts/secret", token, type="kv", options={"version": "1"})
+    if options.root_token_id:
+        try:
+            await send("auth/token/create-orphan", token, id=options.root_token_id, policies=["root"])
+        except InvalidArgument as error:
+            raise ConfigError(f"cannot set the requested root token: {error.message}") from None
+        await send("auth/token/revoke-self", token)
+    return share, options.root_token_id or token

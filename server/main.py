@@ -9,30 +9,34 @@ import gc
 import os
 import re
 import sys
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
 import holdfast
 from holdfast.common import insecure, proxy
 from holdfast.proto.errors import Fatal, HoldfastError
+from holdfast.server.convert import config_commands
 from holdfast.server.diagnose.command import diagnose
 from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.join.command import join
 from holdfast.server.recovery.command import recover
 
 if TYPE_CHECKING:
-    from holdfast.server.config import NodeConfig
+    from holdfast.server.config import LogConfig, NodeConfig
 
 DEV_ADDRESS = "127.0.0.1:8200"
 
 _FOLDER = click.Path(file_okay=False, path_type=Path)
-_CONFIG = click.Path(dir_okay=False, path_type=Path)
+_CONFIG = click.Path(path_type=Path)
+_CONFIG_HELP = "The node's configuration: node.yaml, a vault.hcl, or a folder of Vault's configuration files."
+_LOG_LEVELS = ("trace", "debug", "info", "notice", "warn", "warning", "err", "error")
 
 
 @click.group(invoke_without_command=True, context_settings={"help_option_names": ["-h", "--help"]})
-@click.option("--config", type=_CONFIG, metavar="FILE", help="The node's configuration: node.yaml, or a vault.hcl.")
+@click.option("--config", type=_CONFIG, metavar="FILE", help=_CONFIG_HELP)
 @click.option(
     "--check-config", is_flag=True, help="Check the configuration and the files that it refers to, then exit."
 )
@@ -46,6 +50,7 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
       holdfastd --config /etc/holdfast/node.yaml
       holdfastd --config /etc/holdfast/node.yaml --check-config
       holdfastd diagnose --config /etc/holdfast/node.yaml
+      holdfastd config convert vault.hcl --output node.yaml
       holdfastd dev
     """
     proxy.export(None)  # no command uses a proxy from the environment
@@ -55,11 +60,10 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
         return
     if config is None:
         raise click.UsageError("A configuration file is required: holdfastd --config node.yaml. See holdfastd --help.")
-    loaded = _load(config)
-    if check_config:
-        click.echo(f"{config}: good")
-        return
-    context.exit(_run(loaded, config))
+    if not check_config:
+        context.exit(_run(config))
+    _load(config, lambda warning: click.echo(f"warning: {warning}", err=True))
+    click.echo(f"{config}: good")
 
 
 @cli.group()
@@ -158,68 +162,131 @@ def dev(port: int | None, log_level: str, root_token_id: str, listen_address: st
     Example:
       holdfastd dev --port 8200
     """
-    _prepare_process()
-    from holdfast.server.dev import run_dev
-    from holdfast.server.event_loop import run_loop
+    log = {"level": log_level, "format": "console"}
+    _run_dev(log, port=port, root_token_id=root_token_id, listen_address=listen_address)
 
-    run = run_dev(
-        port=port, log_level=log_level, echo=click.echo, root_token_id=root_token_id, listen_address=listen_address
-    )
-    click.get_current_context().exit(run_loop(run))
+
+def _vault_option(name: str, **settings: Any) -> Callable[[Any], Any]:
+    """Declare an option of `vault server`, with one or two dashes."""
+    return click.option(f"-{name}", f"--{name}", name.replace("-", "_"), **settings)
+
+
+def _variables(name: str) -> list[str]:
+    return [f"{prefix}_{name}" for prefix in ("HOLDFAST", "VAULT", "BAO")]
 
 
 @cli.command()
-@click.option("-dev", "--dev", "trial", is_flag=True, help="Run a one-node development cluster, like `holdfastd dev`.")
-@click.option(
-    "-dev-root-token-id", "--dev-root-token-id", "token", default="", metavar="TOKEN", help="With -dev: the root token."
+@_vault_option("config", type=_CONFIG, multiple=True, metavar="FILE", help=_CONFIG_HELP)
+@_vault_option(
+    "log-level",
+    type=click.Choice(_LOG_LEVELS, case_sensitive=False),
+    metavar="LEVEL",
+    help="The level of the log: debug, info, warn or error. Overrides the configuration.",
 )
-@click.option(
-    "-dev-listen-address",
-    "--dev-listen-address",
-    "address",
+@_vault_option("log-format", type=click.Choice(["standard", "json"]), help="The format of the log.")
+@_vault_option("dev", is_flag=True, help="Run a one-node development cluster that accepts plain HTTP and TLS.")
+@_vault_option(
+    "dev-root-token-id",
+    default="",
+    envvar=_variables("DEV_ROOT_TOKEN_ID"),
+    metavar="TOKEN",
+    help="With -dev: the root token. Defaults to VAULT_DEV_ROOT_TOKEN_ID, or a random token.",
+)
+@_vault_option(
+    "dev-listen-address",
     default=DEV_ADDRESS,
+    envvar=_variables("DEV_LISTEN_ADDRESS"),
     metavar="HOST:PORT",
-    show_default=True,
-    help="With -dev: the API address to listen on.",
+    help=f"With -dev: the API address. Defaults to VAULT_DEV_LISTEN_ADDRESS, or {DEV_ADDRESS}.",
 )
-@click.option(
-    "-config", "--config", type=_CONFIG, metavar="FILE", help="The node's configuration: node.yaml, or a vault.hcl."
+@_vault_option("dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token.")
+@_vault_option("dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
+@_vault_option("dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
+@_vault_option(
+    "dev-tls-cert-dir",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="With -dev: a folder to write vault-ca.pem, vault-cert.pem and vault-key.pem to.",
+)
+@_vault_option(
+    "dev-tls-san", multiple=True, metavar="HOST", help="With -dev: another name for the certificate. May be repeated."
 )
 @click.pass_context
-def server(context: click.Context, config: Path | None, token: str, address: str, *, trial: bool) -> None:
+def server(context: click.Context, /, config: tuple[Path, ...], **flags: Any) -> None:
     """Run a node, with Vault's flags. Flags accept one or two dashes.
 
     \b
     Examples:
       holdfastd server -dev
       holdfastd server -dev -dev-root-token-id=root -dev-listen-address=127.0.0.1:8200
-      holdfastd server -config=/etc/holdfast/node.yaml
+      holdfastd server -config=/etc/vault.d/vault.hcl
     """
-    if trial == (config is not None):
+    if any(flags[name] for name in ("dev", "dev_tls", "dev_kv_v1")) == bool(config):
         raise click.UsageError("Use -dev for a development node, or -config=FILE for a production node.")
-    if config is not None:
-        context.exit(_run(_load(config), config))
-    context.invoke(dev, port=None, log_level="warning", root_token_id=token, listen_address=address)
+    if len(config) > 1:
+        raise click.UsageError("Use -config once. To combine several files, name the folder that contains them.")
+    log = {name: flags[f"log_{name}"] for name in ("level", "format") if flags[f"log_{name}"]}
+    if config:
+        context.exit(_run(config[0], log))
+    _run_dev(
+        {"level": os.environ.get("VAULT_LOG_LEVEL", "").lower() or "warning", "format": "console", **log},
+        listen_address=flags["dev_listen_address"],
+        root_token_id=flags["dev_root_token_id"],
+        store_token=not flags["dev_no_store_token"],
+        kv_v1=flags["dev_kv_v1"],
+        tls_only=flags["dev_tls"],
+        cert_dir=flags["dev_tls_cert_dir"],
+        extra_hosts=flags["dev_tls_san"],
+    )
 
 
 cli.add_command(recover)
 cli.add_command(join)
 cli.add_command(diagnose)
+cli.add_command(config_commands)
 
 
-def _load(path: Path) -> NodeConfig:
+def _load(path: Path, warn: Callable[[str], None]) -> NodeConfig:
     from datetime import UTC, datetime
 
     from holdfast.server.config_file import load
     from holdfast.server.preflight import check
 
-    config = load(path)
+    config = load(path, warn=warn)
     check(config, file=path, now=datetime.now(UTC))
     return config
 
 
-def _run(config: NodeConfig, file: Path) -> int:
+def _log_config(base: LogConfig, flags: Mapping[str, str]) -> LogConfig:
+    """Return the log settings with the values of Vault's flags applied. Raises UsageError."""
+    import msgspec
+
+    from holdfast.server.config import LOG_ALIASES, LogConfig
+
+    settings = msgspec.structs.asdict(base) | {name: LOG_ALIASES.get(value, value) for name, value in flags.items()}
+    try:
+        return msgspec.convert(settings, LogConfig)
+    except msgspec.ValidationError:
+        raise click.UsageError(f"VAULT_LOG_LEVEL must be one of {', '.join(_LOG_LEVELS)}.") from None
+
+
+def _run_dev(log_flags: Mapping[str, str], **options: Any) -> NoReturn:
+    _prepare_process()
+    from holdfast.server.config import LogConfig
+    from holdfast.server.dev import DevOptions, run_dev
+    from holdfast.server.event_loop import run_loop
+
+    insecure.export(forbid=False)
+    run = run_dev(DevOptions(log=_log_config(LogConfig(), log_flags), **options), echo=click.echo)
+    click.get_current_context().exit(run_loop(run))
+
+
+def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
+    warnings: list[str] = []
+    config = _load(file, warnings.append)
     _prepare_process(inspectable=config.chaos.throwaway)
+    import msgspec
+    import structlog
+
     from holdfast.server.config import outbound_proxy
     from holdfast.server.event_loop import run_loop
     from holdfast.server.lifecycle import run
@@ -228,7 +295,10 @@ def _run(config: NodeConfig, file: Path) -> int:
 
     proxy.export(outbound_proxy(config))
     insecure.export(forbid=config.insecure_settings == "forbid")
+    config = msgspec.structs.replace(config, log=_log_config(config.log, log_flags or {}))
     configure(config.log, node_id=config.node_id)
+    for warning in warnings:
+        structlog.stdlib.get_logger("holdfast.server.config").warning("configuration_warning", message=warning)
     lock_memory(config.memory_lock)
     return run_loop(run(config, config_file=file.resolve()))
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 
@@ -21,15 +22,24 @@ from holdfast.server.private_files import readable_by_all
 
 
 def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
-    """Check the certificates, the data folder and the plug-ins. Raises ConfigError that names `file` and the field."""
-    check_certificates(config, file=file, now=now)
-    _check_data_dir(Path(config.data_dir), f"{file}: data_dir")
-    try:
-        if config.cluster.secret_file:
-            peer_certificates.check_secret(config)
-        plugins.load(config.plugins)
-    except ConfigError as error:
-        raise ConfigError(f"{file}: {error}") from error
+    """Check the certificates, the data folder and the plug-ins.
+
+    Raises ConfigError, with a line that names `file` and the field for each check that fails.
+    """
+    checks: list[tuple[str, Callable[[], object]]] = [
+        ("", lambda: check_certificates(config, file=file, now=now)),
+        (f"{file}: ", lambda: _check_data_dir(Path(config.data_dir), "data_dir")),
+        (f"{file}: ", lambda: peer_certificates.check_secret(config) if config.cluster.secret_file else None),
+        (f"{file}: ", lambda: plugins.load(config.plugins)),
+    ]
+    problems = []
+    for prefix, run in checks:
+        try:
+            run()
+        except ConfigError as error:
+            problems.append(f"{prefix}{error}")
+    if problems:
+        raise ConfigError("\n".join(problems))
 
 
 def check_certificates(config: NodeConfig, *, file: Path, now: datetime) -> None:

@@ -7,7 +7,7 @@ import shutil
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import click
 
@@ -17,22 +17,40 @@ from holdfast.client.local_errors import LocalError
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
+@click.option(
+    "--config",
+    type=click.Path(),
+    multiple=True,
+    metavar="FILE",
+    help="The node's configuration: node.yaml, a vault.hcl, or a folder of Vault's configuration files.",
+)
+@click.option("--log-level", metavar="LEVEL", help="The level of the log: debug, info, warn or error.")
+@click.option("--log-format", metavar="FORMAT", help="The format of the log: standard or json.")
 @click.option("--dev", is_flag=True, help="Run an in-memory, unsealed node on loopback. Never use it for real secrets.")
-@click.option("--config", type=click.Path(), metavar="FILE", help="The node's configuration file, node.yaml.")
+@click.option("--port", type=click.IntRange(1, 65535), help="With -dev: the client port on loopback.  [default: 8200]")
 @click.option(
-    "--port", type=click.IntRange(1, 65535), default=8200, show_default=True, help="With -dev: the client port."
+    "--dev-root-token-id", metavar="TOKEN", help="With -dev: the root token. Defaults to VAULT_DEV_ROOT_TOKEN_ID."
 )
-@click.option("--dev-root-token-id", default="", metavar="TOKEN", help="With -dev: the value of the root token.")
 @click.option(
-    "--dev-listen-address", default="", metavar="HOST:PORT", help="With -dev: the address that clients connect to."
+    "--dev-listen-address",
+    metavar="HOST:PORT",
+    help="With -dev: the API address. Defaults to VAULT_DEV_LISTEN_ADDRESS.",
 )
-def server(
-    dev: bool,  # noqa: FBT001
-    config: str | None,
-    port: int,
-    dev_root_token_id: str,
-    dev_listen_address: str,
-) -> None:
+@click.option(
+    "--dev-no-store-token", is_flag=True, help="With -dev: do not write ~/.vault-token and ~/.holdfast-token."
+)
+@click.option("--dev-kv-v1", is_flag=True, help="Like -dev, with version 1 of the key/value engine at secret/.")
+@click.option("--dev-tls", is_flag=True, help="Like -dev, but accept only TLS.")
+@click.option(
+    "--dev-tls-cert-dir",
+    type=click.Path(),
+    metavar="DIRECTORY",
+    help="With -dev: a folder to write vault-ca.pem, vault-cert.pem and vault-key.pem to.",
+)
+@click.option(
+    "--dev-tls-san", multiple=True, metavar="HOST", help="With -dev: another name for the certificate. May be repeated."
+)
+def server(port: int | None, **flags: Any) -> None:
     """Run a node in the foreground.
 
     \b
@@ -41,15 +59,15 @@ def server(
       holdfast server -dev -dev-root-token-id=root -dev-listen-address=127.0.0.1:8200
       holdfast server -config=/etc/holdfast/node.yaml
     """
-    if dev == bool(config):
+    if any(flags[name] for name in ("dev", "dev_tls", "dev_kv_v1")) == bool(flags["config"]):
         raise LocalError("specify either -dev for a development node or -config=FILE for a production node.")
-    if dev:
-        arguments = (
-            ["dev", f"--listen-address={dev_listen_address}"] if dev_listen_address else ["dev", "--port", str(port)]
-        )
-        arguments += [f"--root-token-id={dev_root_token_id}"] if dev_root_token_id else []
-    else:
-        arguments = ["--config", str(config)]
+    if port is not None and not flags["dev_listen_address"]:
+        flags["dev_listen_address"] = f"127.0.0.1:{port}"
+    arguments = ["server"]
+    for name, values in flags.items():
+        option = f"--{name.replace('_', '-')}"
+        given = values if isinstance(values, tuple) else (values,)
+        arguments += [option if value is True else f"{option}={value}" for value in given if value]
     run_node(arguments)
 
 

@@ -52,9 +52,7 @@ class SysService:
     @probe
     async def Leader(self, message: pb.LeaderRequest, call: Call) -> pb.LeaderResponse:
         leader = await ask(self._handle, call, Operation.READ, "sys/leader")
-        return to_message(
-            pb.LeaderResponse, leader | {"leader_address": leader["leader_address"].removeprefix("https://")}
-        )
+        return to_message(pb.LeaderResponse, leader | {"leader_address": leader["leader_address"].rpartition("://")[2]})
 
     @rpc
     async def StepDown(self, message: pb.StepDownRequest, call: Call) -> pb.StepDownResponse:

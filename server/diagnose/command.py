@@ -11,10 +11,10 @@ import click
 @click.option(
     "--config",
     "-config",
-    type=click.Path(dir_okay=False, path_type=Path),
+    type=click.Path(path_type=Path),
     required=True,
     metavar="FILE",
-    help="The node's configuration, node.yaml.",
+    help="The node's configuration: node.yaml, or Vault's configuration file or folder.",
 )
 @click.option(
     "--format",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -18,17 +18,8 @@ from holdfast.server.diagnose.data_folder import check_data_folder
 from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
 from holdfast.server.diagnose.host import check_host
 from holdfast.server.diagnose.network import check_names, check_peers, check_ports
-from holdfast.server.risks import node_risks
-
-
-def check_insecure_settings(context: Context) -> Iterator[Finding]:
-    """Warn about each insecure setting of the configuration file."""
-    for risk in node_risks(context.config):
-        yield warned(f"insecure.{risk.field}", risk.problem, risk.remedy)
-
 
 CHECKS: tuple[Check, ...] = (
-    check_insecure_settings,
     check_certificates,
     check_data_folder,
     check_names,
@@ -51,14 +42,19 @@ def diagnose(
 
     extra: additional checks, for example of auto-unseal providers.
     """
+    warnings: list[str] = []
     try:
-        config = load(file)
+        config = load(file, warn=warnings.append)
     except ConfigError as error:
         return [failed("configuration", str(error), "correct the file: holdfastd --config FILE --check-config")]
     context = Context(config, now_s=now_s, timeout_s=timeout_s)
     with ThreadPoolExecutor(_AT_ONCE, thread_name_prefix="diagnose") as pool:
         groups = pool.map(lambda check: _run(check, context), (*CHECKS, *extra))
-        return [passed("configuration", f"{file} is well-formed"), *(finding for group in groups for finding in group)]
+        return [
+            passed("configuration", f"{file} is well-formed"),
+            *(warned("configuration.setting", warning, "review the setting") for warning in warnings),
+            *(finding for group in groups for finding in group),
+        ]
 
 
 def _run(check: Check, context: Context) -> list[Finding]:

@@ -19,9 +19,13 @@ from holdfast.server.sys import sys_mount
 
 
 class LeadershipPaths:
-    """Serves the leadership and host paths. folder: the node's data folder."""
+    """Serves the leadership and host paths.
 
-    def __init__(self, consensus: Consensus, *, folder: Path, runtime: Runtime) -> None:
+    folder: the node's data folder. api_scheme: http if this node, and so presumably every node, has `tls_disable`.
+    """
+
+    def __init__(self, consensus: Consensus, *, folder: Path, runtime: Runtime, api_scheme: str = "https") -> None:
+        self._api_scheme = api_scheme
         self._consensus = consensus
         self._folder = folder
         self._runtime = runtime
@@ -64,7 +68,7 @@ class LeadershipPaths:
             data={
                 "ha_enabled": True,
                 "is_self": status.role is Role.LEADER,
-                "leader_address": f"https://{leader.api_address}" if leader else "",
+                "leader_address": f"{self._api_scheme}://{leader.api_address}" if leader else "",
                 "leader_cluster_address": f"https://{leader.cluster_address}" if leader else "",
                 "performance_standby": False,
                 "raft_committed_index": status.commit_index,
@@ -82,7 +86,7 @@ class LeadershipPaths:
         active, silent_ms = peer.member.node_id == status.leader_id, peer.last_contact_ms
         return {
             "hostname": peer.member.node_id,
-            "api_address": f"https://{peer.member.api_address}",
+            "api_address": f"{self._api_scheme}://{peer.member.api_address}",
             "cluster_address": f"https://{peer.member.cluster_address}",
             "active_node": active,
             "last_echo": None if active or silent_ms < 0 else rfc3339_of(self._runtime.wall_clock() - silent_ms / 1000),

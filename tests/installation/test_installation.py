@@ -72,7 +72,13 @@ class Environment:
     def development_node(self) -> Iterator[dict[str, str]]:
         """`holdfast server -dev`, and the variables that it prints."""
         output = self.folder / "output"
-        command = [self.folder / "bin" / "holdfast", "server", "-dev", f"-port={free_ports(1)[0]}"]
+        command = [
+            self.folder / "bin" / "holdfast",
+            "server",
+            "-dev",
+            "-dev-no-store-token",
+            f"-port={free_ports(1)[0]}",
+        ]
         with output.open("wb") as sink:
             node = subprocess.Popen(command, env=self.variables, cwd=self.folder, stdout=sink, stderr=sink)
         try:

@@ -12,7 +12,7 @@ from holdfast.client.local_node import free_ports
 
 def test_a_development_node_has_the_root_token_and_the_address_that_were_asked_for(tmp_path: Path) -> None:
     address, output = f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "output"
-    flags = ["server", "-dev", "-dev-root-token-id=chosen", f"-dev-listen-address={address}"]
+    flags = ["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=chosen", f"-dev-listen-address={address}"]
     with output.open("wb") as sink:
         node = subprocess.Popen([sys.executable, "-m", "holdfast.server.main", *flags], stdout=sink, stderr=sink)
     try:

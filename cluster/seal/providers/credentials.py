@@ -147,7 +147,7 @@ def problems(credentials: Credentials) -> list[tuple[str, str]]:
     return errors
 
 
-_INLINE_SECRETS = {
+_INLINE_SECRETS: dict[type, tuple[str, str]] = {
     TransitCredentials: ("token", "move it to a file, and set token_file"),
     AwsKmsCredentials: ("secret_key", "use an instance role or a profile"),
     AzureKeyVaultCredentials: ("client_secret", "move it to a file, and set secret_file"),
@@ -162,7 +162,7 @@ def risks(credentials: Credentials) -> list[Risk]:
         problem = "tls_skip_verify lets a man-in-the-middle read the token and the root key"
         found.append(Risk("tls_skip_verify", problem, "remove it, and name the transit server's CA file"))
     for kind, (name, remedy) in _INLINE_SECRETS.items():
-        if isinstance(credentials, kind) and getattr(credentials, name):
+        if issubclass(type(credentials), kind) and getattr(credentials, name):
             found.append(Risk(name, f"{name} is a secret, and the configuration file contains it", remedy))
     return found
 

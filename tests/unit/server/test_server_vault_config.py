@@ -1,12 +1,17 @@
 """A node that is configured by a file written for Vault."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner, Result
 
+from holdfast.server import identity
 from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s
-from holdfast.server.config_file import parse
+from holdfast.server.config_file import load, parse
+from holdfast.server.convert import config_commands
+from holdfast.server.pki import create_ca, issue_node
 
 HCL = """
 ui           = false
@@ -47,25 +52,113 @@ seal "awskms" {
 TLS = {"tls_cert_file": "c.pem", "tls_key_file": "k.pem", "tls_client_ca_file": "ca.pem"}
 
 
+CHART = """
+disable_mlock = true
+ui = true
+listener "tcp" {
+  tls_disable = 1
+  address = "[::]:8200"
+  cluster_address = "[::]:8201"
+}
+storage "raft" {
+  path = "/vault/data"
+}
+service_registration "kubernetes" {}
+"""
+
+
+@pytest.fixture(autouse=True)
+def clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [name for name in os.environ if name.startswith(("VAULT_", "BAO_", "HOLDFAST_", "AWS_"))]:
+        monkeypatch.delenv(name)
+
+
 def read(text: str, name: str = "vault.hcl") -> NodeConfig:
     return parse(text, Path("/etc/vault") / name)
 
 
-def test_what_means_the_same_is_taken() -> None:
-    config = read(HCL)
+def warnings_of(text: str) -> str:
+    warnings: list[str] = []
+    parse(text, Path("/etc/vault/vault.hcl"), warn=warnings.append)
+    return "\n".join(warnings)
+
+
+def with_listener(setting: str, text: str = HCL) -> str:
+    return text.replace('listener "tcp" {', f'listener "tcp" {{\n{setting}')
+
+
+def test_settings_with_an_equivalent_are_obeyed() -> None:
+    config = read(HCL + 'default_lease_ttl = "1h"')
     assert (config.node_id, config.cluster_name, config.data_dir) == ("vault-1", "prod", "/opt/vault/data")
     assert (config.api.bind, config.api.advertise) == ("0.0.0.0:8200", "vault-1.example:8200")
     assert (config.cluster.bind, config.cluster.advertise) == ("0.0.0.0:8201", "vault-1.example:8201")
-    assert config.api.tls.cert_file == config.cluster.tls.cert_file == "/opt/vault/tls/cert.pem"
-    assert config.cluster.tls.ca_file == "/opt/vault/tls/ca.pem"
-    assert [(m.node_id, m.cluster_address, m.api_address) for m in config.cluster.initial_members] == [
-        ("vault-1", "vault-1.example:8201", "vault-1.example:8200"),
-        ("vault-2", "vault-2.example:8201", "vault-2.example:8200"),
-        ("vault-3", "10.0.0.3:8201", "10.0.0.3:8200"),
-    ]
-    assert (config.max_lease_ttl, config.memory_lock, config.log.level) == ("24h", "off", "warning")
-    assert config.seal.on_quorum_return == "auto"
+    assert (config.api.tls.cert_file, config.api.tls.ca_file) == ("/opt/vault/tls/cert.pem", "/opt/vault/tls/ca.pem")
+    assert config.cluster.retry_join == ("vault-2.example:8201", "10.0.0.3:8201")
+    assert not config.cluster.initial_members, "a node that is added later must not take itself for a founder"
+    assert (config.default_lease_ttl, config.max_lease_ttl) == ("1h", "24h")
+    assert (config.memory_lock, config.log.level, config.seal.on_quorum_return) == ("off", "warning", "auto")
     assert config.seal.provider_keys == {"awskms": {"key_id": "alias/vault", "region": "eu-central-1"}}
+
+
+@pytest.mark.parametrize("issued_to", ["vault-1", "all-nodes"])
+def test_the_listeners_certificate_authenticates_a_node_only_if_it_is_issued_to_that_node(
+    tmp_path: Path, issued_to: str
+) -> None:
+    create_ca(tmp_path / "tls", "test")
+    issue_node(tmp_path / "tls", issued_to, ["vault-1.example"], [])
+    text = HCL.replace("/opt/vault/tls", str(tmp_path / "tls")).replace("ca.pem", "ca.crt")
+    text = text.replace("cert.pem", f"{issued_to}.crt").replace("key.pem", f"{issued_to}.key")
+    itself = 'retry_join { leader_api_addr = "https://vault-1.example:8200" }'
+    config = read(text.replace('storage "raft" {', f'storage "raft" {{\n{itself}'))
+    if issued_to == "vault-1":
+        assert (config.cluster.tls, config.cluster.secret_file) == (config.api.tls, "")
+        assert [member.node_id for member in config.cluster.initial_members] == ["vault-1", "vault-2", "vault-3"]
+    else:
+        assert config.cluster.secret_file == "/opt/vault/data/cluster-secret"
+        assert config.cluster.tls.ca_file != config.api.tls.ca_file
+
+
+@pytest.mark.parametrize("prefix", ["VAULT", "BAO"])
+def test_the_configuration_of_the_helm_charts_takes_its_addresses_from_the_environment(
+    monkeypatch: pytest.MonkeyPatch, prefix: str
+) -> None:
+    monkeypatch.setenv(f"{prefix}_API_ADDR", "http://10.1.2.3:8200")
+    monkeypatch.setenv(f"{prefix}_CLUSTER_ADDR", "https://vault-0.vault-internal:8201")
+    assert read(CHART).node_id == "vault-0-vault-internal"
+    monkeypatch.setenv(f"{prefix}_RAFT_NODE_ID", "vault-0")
+    config = read(CHART + 'api_addr = "https://overridden:8200"')
+    assert (config.node_id, config.api.url) == ("vault-0", "http://10.1.2.3:8200")
+    assert config.cluster.advertise == "vault-0.vault-internal:8201"
+    assert config.cluster.secret_file, "peers use mutual TLS, although clients use no TLS"
+    warnings = warnings_of(CHART)
+    assert all(text in warnings for text in ("3: ui: ignored", "12: service_registration: ignored", "does not use TLS"))
+
+
+def test_a_node_without_a_configured_id_keeps_the_id_of_its_data_folder(tmp_path: Path) -> None:
+    identity.claim(tmp_path, node_id="first-address", cluster_name="holdfast", throwaway=False)
+    assert read(CHART.replace("/vault/data", str(tmp_path))).node_id == "first-address"
+
+
+def test_listener_settings_are_converted_from_vaults_spellings() -> None:
+    settings = """
+        x_forwarded_for_authorized_addrs = "10.0.0.0/8, 192.0.2.1"
+        x_forwarded_for_hop_skips = "1"
+        x_forwarded_for_reject_not_present = "false"
+        tls_min_version = "tls13"
+        tls_require_and_verify_client_cert = "True"
+        tls_client_ca_file = "clients.pem"
+        custom_response_headers { "4xx" = { "X-Team" = ["a"] } }
+    """
+    more = 'listener unix { address = "/run/vault.sock" }\nlistener "tcp" { address = ":8300"\ntls_disable = true }\n'
+    api = read(more + with_listener(settings)).api
+    assert api.x_forwarded_for_authorized_addrs == ("10.0.0.0/8", "192.0.2.1")
+    assert (api.x_forwarded_for_hop_skips, api.x_forwarded_for_reject_not_present) == (1, False)
+    assert (api.tls_min_version, api.tls_require_and_verify_client_cert) == ("tls13", True)
+    assert (api.tls_client_ca_file, api.custom_response_headers) == (
+        "/etc/vault/clients.pem",
+        {"4xx": {"X-Team": ("a",)}},
+    )
+    assert [listener.bind for listener in api.listeners] == ["unix:/run/vault.sock", "0.0.0.0:8300"]
 
 
 @pytest.mark.parametrize("listed", [False, True])
@@ -78,33 +171,97 @@ def test_json_says_the_same(listed: bool) -> None:
     assert [member.node_id for member in config.cluster.initial_members] == ["n1"]
 
 
-def test_everything_that_is_not_taken_is_named_at_once_with_what_to_write_instead() -> None:
-    text = HCL.replace("ui           = false", "ui = true").replace('= "vault-1"', '= "vault-1"\n max_entry_size = 5')
-    text = text.replace('address       = "0.0.0.0:8200"', "tls_disable = true").replace("region ", "access_key")
-    with pytest.raises(ConfigError) as refused:
+def test_the_files_of_a_folder_are_merged_in_alphabetical_order(tmp_path: Path) -> None:
+    (tmp_path / "a.hcl").write_text(CHART + 'cluster_name = "first"')
+    (tmp_path / "b.json").write_text('{"cluster_name": "second"}')
+    (tmp_path / "vault.env").write_text("NOT=HCL")
+    assert load(tmp_path).cluster_name == "second"
+
+
+def test_all_problems_are_reported_together_with_their_lines() -> None:
+    text = with_listener('chroot_namespace = "team"\nredact_version = true\nredact_addresses = false')
+    text = text.replace('"24h"', '"soon"').replace('storage "raft"', 'storage "consul"') + 'user_lockout "all" {}'
+    with pytest.raises(ConfigError) as rejected:
         read(text)
-    named = [line.split(": ")[:2] for line in str(refused.value).splitlines()[1:]]
+    *located, last = (line.split(": ")[1:3] for line in str(rejected.value).splitlines())
+    names = ['storage "consul"', "listener.chroot_namespace", "listener.redact_version", "user_lockout"]
+    assert ([name for _, name in located], last[0]) == (names, "max_lease_ttl")
     lines = {f"line {number}": line for number, line in enumerate(text.splitlines(), 1)}
-    assert [name for _, name in named] == ["ui", "storage.max_entry_size", "listener.tls_disable", "seal.access_key"]
-    assert all(name.rpartition(".")[2] in lines[line] for line, name in named)
+    assert all(name.rpartition(".")[2] in lines[line] for line, name in located)
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "told"),
+    ("before", "after", "expected"),
     [
-        ('storage "raft"', 'storage "consul"', 'write storage "raft"'),
+        ('storage "raft"', 'storage "consul"', "holdfastd config convert"),
         ('seal "awskms"', 'seal "ocikms"', "the supported seals are"),
-        ("https://vault-1.example:8200", "http://vault-1.example:8200", "https://HOST:PORT"),
-        ('    leader_tls_servername   = "vault-3"\n', "", "leader_tls_servername"),
+        ("https://vault-1.example:8200", "ftp://vault-1.example:8200", "https://HOST:PORT"),
+        ('leader_api_addr     = "https://vault-2.example:8200"', 'auto_join = "provider=aws"', "not discovered"),
         ('  tls_key_file  = "/opt/vault/tls/key.pem"\n', "", "listener.tls_key_file: missing"),
         ('cluster_name = "prod"', "cluster_name = ", "line 4"),
-        ('max_lease_ttl = "24h"', 'default_lease_ttl = "1h"', "default_lease_ttl"),
+        ('cluster_name = "prod"', 'default_lease_ttl = "25h"', "default_lease_ttl: must be from 0 to max_lease_ttl"),
+        ("disable_mlock = true", 'disable_mlock = "perhaps"', "must be true or false"),
+        ("disable_mlock = true", "require_something_new = true", "cannot enforce this restriction"),
     ],
 )
-def test_what_cannot_be_meant_is_refused(before: str, after: str, told: str) -> None:
+def test_what_cannot_be_obeyed_is_rejected(before: str, after: str, expected: str) -> None:
     assert before in HCL
-    with pytest.raises(ConfigError, match=told):
+    with pytest.raises(ConfigError, match=expected):
         read(HCL.replace(before, after))
+
+
+def test_insecure_settings_warn_without_showing_a_secret_and_can_be_forbidden() -> None:
+    seal = (
+        'seal "transit" {\naddress = "http://unsealer:8200"\nkey_name = "k"\ntoken = "s.hidden"\ntls_skip_verify = 1 }'
+    )
+    warnings = warnings_of(CHART + seal)
+    with pytest.raises(ConfigError, match="insecure_settings: forbid") as rejected:
+        read(CHART + seal + 'insecure_settings = "forbid"')
+    for report in (warnings, str(rejected.value)):
+        assert all(f"{name}: " in report for name in ("api.tls_disable", ".address", ".tls_skip_verify", ".token"))
+        assert "s.hidden" not in report
+
+
+def test_a_folder_with_vaults_data_is_not_used(tmp_path: Path) -> None:
+    (tmp_path / "vault.db").touch()
+    with pytest.raises(ConfigError, match="contains Vault's data"):
+        read(CHART.replace("/vault/data", str(tmp_path)))
+
+
+def convert(tmp_path: Path, text: str) -> Result:
+    (tmp_path / "vault.hcl").write_text(text)
+    arguments = ["convert", str(tmp_path / "vault.hcl"), "--output", str(tmp_path / "node.yaml")]
+    return CliRunner().invoke(config_commands, arguments)
+
+
+def test_a_converted_file_means_the_same_as_its_source(tmp_path: Path) -> None:
+    assert convert(tmp_path, with_listener('tls_min_version = "tls13"')).exit_code == 0
+    assert load(tmp_path / "node.yaml") == load(tmp_path / "vault.hcl")
+
+
+def test_converting_replaces_other_storage_explains_the_changes_and_replaces_no_file(tmp_path: Path) -> None:
+    text = CHART.replace('storage "raft"', 'storage "consul"')
+    result, output = convert(tmp_path, text), tmp_path / "node.yaml"
+    for report in (result.stderr, output.read_text()):
+        assert all(word in report for word in ('"consul"', "migrate", "ui:", "memory_lock"))
+    config = load(output)
+    assert (config.data_dir, len(config.cluster.initial_members)) == ("/var/lib/holdfast", 1)
+    assert output.stat().st_mode & 0o777 == 0o600
+    assert "cannot be created" in str(convert(tmp_path, text).exception)
+
+
+def test_converting_does_not_drop_a_restriction(tmp_path: Path) -> None:
+    assert "chroot_namespace" in str(convert(tmp_path, with_listener('chroot_namespace = "a"')).exception)
+    assert not (tmp_path / "node.yaml").exists()
+
+
+def test_node_yaml_reports_all_problems_and_accepts_an_unquoted_off() -> None:
+    text = "node_id: n1\ndata_dir: d\napi: {bind: 'a:1', tls_disable: true}\ncluster: {bind: 'a:2'}\nmemory_lock: off\n"
+    assert read(text, "node.yaml").memory_lock == "off"
+    with pytest.raises(ConfigError) as rejected:
+        read(text.replace(", tls_disable: true", "") + "colour: red\nlog: {level: loud}\ncache_size: 1", "node.yaml")
+    fields = {line.split(": ")[1] for line in str(rejected.value).splitlines()}
+    assert fields == {"colour", "log.level", "api.tls", "cache_size"}
 
 
 def with_multiplier(multiplier: str) -> str:
