@@ -14,6 +14,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
+from holdfast.client.unknown_parameters import tolerate_unknown
 from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
@@ -65,7 +66,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
         raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "put"):
-        response = client.logical.write(path, parameters)
+        response = tolerate_unknown(client.logical.write, path, parameters)
     show_response(app, response, field, done="Written.")
 
 
@@ -87,7 +88,7 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "patch"):
-        response = client.logical.patch(path, parameters)
+        response = tolerate_unknown(client.logical.patch, path, parameters)
     show_response(app, response, field, done="Changed.")
 
 

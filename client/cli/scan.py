@@ -46,7 +46,7 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
       holdfast scan -extract .env | holdfast kv put secret/myapp/env -
     """
     from holdfast.client.scanning.files import Files
-    from holdfast.client.scanning.scanner import by_name, findings
+    from holdfast.client.scanning.scanner import findings
 
     files = Files(ignored=switches["ignored"], exclude=exclude)
     by_file: dict[str, list[Finding]] = {}
@@ -60,7 +60,7 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
         except OSError as problem:
             raise NotFound(f"cannot read {root}: {problem.strerror}.") from None
     if switches["extract"]:
-        _extract({name: by_name(in_file) for name, in_file in by_file.items()})
+        _extract(by_file)
         return 0
     proposals = {name: _proposal(name, to) for name in by_file}
     left_out = dict(files.left_out)
@@ -68,8 +68,10 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
     return EXIT_FOUND if by_file else 0
 
 
-def _extract(data: Mapping[str, Mapping[str, str]]) -> None:
-    """Write one file's secrets to standard output, which must not be a terminal."""
+def _extract(data: Mapping[str, list[Finding]]) -> None:
+    """Write one file's secrets to standard output, which must not be a terminal. Write nothing if one is ambiguous."""
+    from holdfast.client.scanning.scanner import by_name
+
     if sys.stdout.isatty():
         raise LocalError(
             "-extract would print secrets to the terminal. Pipe them to `holdfast kv put PATH -`.", field="-extract"
@@ -78,7 +80,21 @@ def _extract(data: Mapping[str, Mapping[str, str]]) -> None:
         raise LocalError(
             f"-extract needs exactly one file that contains secrets, but found {len(data)}.", field="-extract"
         )
-    click.echo(to_json(*data.values()))
+    ((file, found),) = data.items()
+    problems = [
+        f"  line {finding.line}, {plain(finding.name or finding.kind)}: {finding.ambiguity}"
+        for finding in found
+        if finding.active and finding.ambiguity
+    ]
+    if problems:
+        advice = (
+            "Correct these lines, or mark them with `holdfast:allow` and store their values with `holdfast kv patch`."
+        )
+        heading = f"nothing was extracted, because the value that a program reads from {plain(file)} is uncertain:"
+        raise LocalError("\n".join([heading, *problems, advice]), field="-extract")
+    if not (values := by_name(found)):
+        raise LocalError(f"every secret in {plain(file)} is commented out or overridden.", field="-extract")
+    click.echo(to_json(values))
 
 
 def _proposal(file: str, to: str) -> str:

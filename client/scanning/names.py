@@ -50,6 +50,23 @@ def is_sensitive_name(name: str) -> bool:
     return bool(_SENSITIVE.search(plain)) and not _DESCRIPTIVE.search(plain) and not _NOT_SECRET.search(plain)
 
 
+def mentions_secret(text: str) -> bool:
+    """Return whether a text can contain a sensitive name."""
+    return _SENSITIVE.search(text.lower()) is not None
+
+
+def can_be_setting_secret(name: str, value: str) -> bool:
+    """Return whether a parsed value can be a secret. Spaces and parentheses do not exclude one with a random word."""
+    if can_be_secret(name, value):
+        return True
+    if _TEMPLATE.search(value) or _REFERENCE.match(value.lstrip("([")) or _PLACEHOLDER.fullmatch(value):
+        return False
+    words = value.split()
+    return (len(words) > 1 or not _PATH.fullmatch(value)) and any(
+        len(word) >= VALUE_CHARS_MIN and re.search(r"[A-Za-z][0-9]+[A-Za-z]", word) for word in words
+    )
+
+
 def can_be_secret(name: str, value: str, *, in_code: bool = False, word_ok: bool = True) -> bool:
     """Return whether a value can be a secret, rather than a reference, a placeholder or a description.
 

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 
 from holdfast.client.scanning.assignments import assignments
 from holdfast.client.scanning.command_lines import command_lines
+from holdfast.client.scanning.formats import MalformedFile, Setting, parse_settings
+from holdfast.client.scanning.literals import decode_literal, is_commented_out
+from holdfast.client.scanning.names import can_be_setting_secret, is_sensitive_name, mentions_secret
 from holdfast.client.scanning.randomness import random_strings
 from holdfast.client.scanning.tokens import SecretMatch, tokens
 
@@ -18,6 +20,9 @@ ALLOWED = re.compile(r"holdfast:allow|gitleaks:allow|pragma: allowlist secret", 
 """Comments that allow the secrets on a line, including those of other scanners."""
 
 _SHOWN_CHARS, _LONG = 4, 20
+
+_MISDECODED = re.compile("[\x80-\x9f\ud800-\udfff\ufffd]")
+_ENCODING = "its encoding is unknown; save the file as UTF-8"
 
 # fmt: off
 _CODE = frozenset({
@@ -47,13 +52,19 @@ _LOCKS = frozenset(
 
 @dataclass(frozen=True)
 class Finding:
-    """A secret in a file. `line` and `column` start at 1. `name` is its name in the file, or empty."""
+    """A secret in a file. `line` and `column` start at 1. `name` is its name in the file, or empty.
+
+    active: false if the program does not read it, because it is commented out or overridden.
+    ambiguity: why `value` may not be what the program reads, or empty.
+    """
 
     line: int
     column: int
     kind: str
     name: str
     value: str = field(repr=False)
+    active: bool = True
+    ambiguity: str = ""
 
     @property
     def masked(self) -> str:
@@ -64,28 +75,79 @@ class Finding:
 def findings(text: str, file: str) -> list[Finding]:
     """Return the secrets in a file's text, in order. The file name selects the detectors."""
     name = PurePath(file.replace("\\", "/")).name.lower()
-    in_code = PurePath(name).suffix in _CODE
-    spots = [*tokens(text)]
-    if name not in _LOCKS:
-        spots += assignments(text, in_code=in_code, netrc=name in (".netrc", "_netrc"))
-        spots += command_lines(text)
-        spots += random_strings(text)
+    spots = [*tokens(text)] if name in _LOCKS else _match_patterns(text, name)
+    try:
+        settings = parse_settings(text, name) if name not in _LOCKS and (spots or mentions_secret(text)) else None
+    except MalformedFile as error:
+        located = [(spot.start, replace(_from_pattern(text, spot), ambiguity=str(error))) for spot in spots]
+    else:
+        if settings is None:
+            located = [(spot.start, _from_pattern(text, spot)) for spot in spots]
+        else:
+            located = list(_from_settings(text, settings, spots))
     lines = [0, *(match.end() for match in re.finditer("\n", text))]
     results = []
-    for spot in _merge_overlaps(spots):
-        line = bisect_right(lines, spot.start)
+    for start, finding in sorted(located, key=lambda pair: pair[0]):
+        line = bisect_right(lines, start)
         begin = lines[line - 1]
         end = lines[line] if line < len(lines) else len(text)
         if not ALLOWED.search(text, begin, end):
-            value = _unescaped(text, spot)
-            results.append(Finding(line, spot.start - begin + 1, spot.kind, spot.name, value))
+            ambiguity = finding.ambiguity or (_ENCODING if _MISDECODED.search(finding.value) else "")
+            results.append(replace(finding, line=line, column=start - begin + 1, ambiguity=ambiguity))
     return results
 
 
+def _match_patterns(text: str, name: str = "") -> list[SecretMatch]:
+    named = assignments(text, in_code=PurePath(name).suffix in _CODE, netrc=name in (".netrc", "_netrc"))
+    return list(_merge_overlaps([*tokens(text), *named, *command_lines(text), *random_strings(text)]))
+
+
+def _from_pattern(text: str, spot: SecretMatch) -> Finding:
+    """Return the finding for a match, still without its line and column."""
+    value, ambiguity = decode_literal(text, spot)
+    return Finding(0, 0, spot.kind, spot.name, value, not is_commented_out(text, spot), ambiguity)
+
+
+def _from_settings(
+    text: str, settings: Sequence[Setting], spots: Sequence[SecretMatch]
+) -> Iterator[tuple[int, Finding]]:
+    """Yield the secrets of a parsed file with their offsets. A match outside of every value is in a comment."""
+    ends = [spot.end for spot in spots]
+    unclaimed = set(spots)
+    for setting in settings:
+        inside, index = [], bisect_right(ends, setting.start)
+        while index < len(spots) and spots[index].start < setting.end:
+            inside.append(spots[index])
+            index += 1
+        unclaimed.difference_update(inside)
+        if key := next((spot for spot in inside if spot.kind == "private key" and spot.end > setting.end), None):
+            yield key.start, replace(_from_pattern(text, key), ambiguity="its lines are not enclosed in quotes")
+            continue
+        for offset, finding in _from_setting(setting, inside):
+            active = finding.active and not setting.overridden
+            ambiguity = setting.ambiguity or finding.ambiguity
+            yield min(setting.start + offset, setting.end), replace(finding, active=active, ambiguity=ambiguity)
+    for spot in unclaimed:
+        yield spot.start, replace(_from_pattern(text, spot), active=False)
+
+
+def _from_setting(setting: Setting, inside: Sequence[SecretMatch]) -> Iterator[tuple[int, Finding]]:
+    """Yield a setting's whole value if it is a secret, or else the secrets within it, such as a URL's password."""
+    value, sensitive = setting.value, is_sensitive_name(setting.name)
+    if sensitive and can_be_setting_secret(setting.name, value):
+        kind = next((spot.kind for spot in tokens(value) if spot.start == 0), "secret by its name")
+        yield 0, Finding(0, 0, kind, setting.name, value)
+    elif inside and (nested := _match_patterns(value)):
+        for spot in nested:
+            yield spot.start, _from_pattern(value, spot._replace(name=spot.name or setting.name * sensitive))
+    elif value and any(spot.kind == "random string" for spot in inside):
+        yield 0, Finding(0, 0, "random string", "", value)
+
+
 def by_name(found: Sequence[Finding]) -> Mapping[str, str]:
-    """Return the findings as secret data, keyed by name or else by kind."""
+    """Return the active findings as secret data, keyed by name or else by kind."""
     data: dict[str, str] = {}
-    for finding in found:
+    for finding in (finding for finding in found if finding.active):
         name = finding.name or finding.kind.replace(" ", "_")
         names = (name, *(f"{name}_{count}" for count in range(2, len(found) + 2)))
         data[next(free for free in names if data.get(free, finding.value) == finding.value)] = finding.value
@@ -102,14 +164,3 @@ def _merge_overlaps(spots: Sequence[SecretMatch]) -> Iterator[SecretMatch]:
         elif not chosen[same].name:
             chosen[same] = chosen[same]._replace(name=spot.name)
     return iter(sorted(chosen))
-
-
-def _unescaped(text: str, spot: SecretMatch) -> str:
-    """Return the value with the escapes of a double-quoted string resolved."""
-    value = text[spot.start : spot.end]
-    if "\\" in value and (spot.kind == "private key" or text[spot.start - 1 : spot.start] == '"'):
-        try:
-            return str(json.loads(f'"{value}"', strict=False))
-        except ValueError:
-            pass
-    return value

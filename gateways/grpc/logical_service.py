@@ -44,7 +44,8 @@ class LogicalService:
         elif path.endswith("/"):
             raise InvalidArgument("path must not end with '/'; only a LIST names a folder", field="path")
         data, call = await self._bodies.parse(call, operation, path, message.data or b"{}", parse_object)
-        response = await self._handle(request_of(call, operation, path, data, as_stored=operation is Operation.READ))
+        reads = operation is Operation.READ
+        response = await self._handle(request_of(call, operation, path, data, lenient=message.lenient, as_stored=reads))
         return pb.ExecuteResponse(
             data=await json_worker.run_if(is_expensive(response), _data, response),
             warnings=response.warnings,

@@ -51,20 +51,26 @@ class ExecuteRequest(_message.Message):
     OPERATION_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
+    LENIENT_FIELD_NUMBER: _builtins.int
     operation: Global___Operation.ValueType
     path: _builtins.str
     data: _builtins.bytes
     """A JSON object in UTF-8 (RFC 8259); empty for none."""
+    lenient: _builtins.bool
+    """Handle the request as Vault's HTTP API does, with its defaults: an unknown parameter causes a warning instead of an
+    error. Nodes older than 0.3.0 ignore this field.
+    """
     def __init__(
         self,
         *,
         operation: Global___Operation.ValueType = ...,
         path: _builtins.str = ...,
         data: _builtins.bytes = ...,
+        lenient: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "operation", b"operation", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "lenient", b"lenient", "operation", b"operation", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -166,3 +166,11 @@ def test_a_key_in_a_separate_file_fits_the_certificate_after_a_restart(running: 
         written = run_agent(HOLDFAST, running, tmp_path, templates)
         key = load_pem_private_key(written["1"][1], None)
         assert x509.load_pem_x509_certificate(written["0"][1]).public_key() == key.public_key()
+
+
+def test_the_write_command_also_warns_about_an_unknown_parameter(running: Running) -> None:
+    holdfast = Holdfast(running)
+    ended = holdfast.run("write pki/roles/other allow_any_name=true colour=red")
+    assert ended.code == 0
+    assert "unrecognized parameters: [colour]" in ended.err
+    assert holdfast("read -field=allow_any_name pki/roles/other") == "true"

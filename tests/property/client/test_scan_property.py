@@ -1,13 +1,17 @@
 """Whatever a file says, scanning it ends, and a secret that is written into any format is found whole."""
 
+import json
 import string
+from collections.abc import Callable
+from xml.sax.saxutils import escape, quoteattr
 
+import yaml
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
 from holdfast.client.scanning.names import can_be_secret
-from holdfast.client.scanning.scanner import findings
+from holdfast.client.scanning.scanner import by_name, findings
 from holdfast.client.scanning.text import text_of
 
 SECRETS = st.text(string.ascii_letters + string.digits + "_+/=.~^*@&%-", min_size=12, max_size=40).map(
@@ -19,7 +23,7 @@ FORMATS = {
     "a.json": '{{"a": 1, "password": "{}", "b": 2}}',
     "a.properties": "a=1\r\ndb.password={}\r\n",
     "a.py": 'connect(host="db", password="{}", port=1)',
-    "a.xml": "<db><password>{}</password></db>",
+    "a.xml": "<db><password><![CDATA[{}]]></password></db>",
 }
 PIECES = st.lists(
     st.sampled_from(
@@ -41,7 +45,7 @@ def test_a_secret_in_any_format_is_found_whole(secret: str, file: str) -> None:
 
 
 @settings(max_examples=examples(200), deadline=None)
-@given(text=PIECES, file=st.sampled_from([*sorted(FORMATS), "a.go", ".netrc"]))
+@given(text=PIECES, file=st.sampled_from([*sorted(FORMATS), "a.go", ".netrc", "a.ini", "a.toml"]))
 def test_any_text_can_be_scanned(text: str, file: str) -> None:
     lines = text.split("\n")
     for one in findings(text, file):
@@ -61,3 +65,33 @@ def test_text_is_read_back_from_every_encoding_with_a_mark(text: str) -> None:
 @given(content=st.binary(max_size=300))
 def test_any_bytes_are_text_or_none(content: bytes) -> None:
     text_of(content)
+
+
+def escape_property(value: str) -> str:
+    units = value.encode("utf-16-be").hex()
+    return "\\\n  ".join(f"\\u{units[index : index + 4]}" for index in range(0, len(units), 4))
+
+
+WRITERS: list[tuple[str, Callable[[str], str]]] = [
+    ("a.json", lambda value: json.dumps({"a": [{"password": value}]})),
+    ("a.toml", lambda value: f"[a]\npassword = {json.dumps(value, ensure_ascii=False)}\n"),
+    ("a.xml", lambda value: f"<a b='é'><password>{escape(value)}</password></a>"),
+    ("a.xml", lambda value: f"<a><add key='password' value={quoteattr(value)}/></a>"),
+    ("a.properties", lambda value: f"password = {escape_property(value)}\n"),
+    ("a.env", lambda value: f"password={json.dumps(value, ensure_ascii=False)}\n"),
+    *(
+        ("a.yaml", lambda value, style=style: yaml.safe_dump({"password": value}, default_style=style, width=20))
+        for style in (None, "'", '"', "|", ">")
+    ),
+]
+
+
+@settings(max_examples=examples(300), deadline=None)
+@given(
+    middle=st.text(string.punctuation.replace("$", "").replace("{", "") + " \naé😀"), writer=st.sampled_from(WRITERS)
+)
+def test_an_escaped_secret_is_decoded(middle: str, writer: tuple[str, Callable[[str], str]]) -> None:
+    secret = f"q7Zt3v{middle}k9"
+    found = findings(writer[1](secret), writer[0])
+    assert by_name(found) == {"password": secret}
+    assert not any(finding.ambiguity for finding in found)

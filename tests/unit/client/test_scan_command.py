@@ -116,3 +116,58 @@ def test_proposed_lines_are_quoted_for_the_shell(folder: Path) -> None:
     (folder / "my file;x.env").write_text(f"DB_PASSWORD={VALUE}\n")
     [line] = json.loads(scan("-format=json .").out)["proposals"].values()
     assert line == "holdfast scan -extract 'my file;x.env' | holdfast kv put 'secret/shop/my file;x.env' -"
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "value"),
+    [
+        ("a.env", "#password=old7Zt3v\npassword=mid7Zt3v\npassword=new7Zt3v # note\n", "new7Zt3v"),
+        ("a.env", "password=kq8Zt3(v Lw9)\r\n", "kq8Zt3(v Lw9)"),
+        ("a.env", 'password="kq8Zt3 \\"v\nLw9"\n', 'kq8Zt3 "v\nLw9'),
+        ("a.env", "password='kq8Zt3$v#'\n", "kq8Zt3$v#"),
+        ("a.xml", "<a>é<!-- <password>old7Zt3v</password> -->\n<password>kq8Z&amp;t3;v</password></a>", "kq8Z&t3;v"),
+        ("a.xml", "<p><name>password</name><value><![CDATA[kq8Z<t3v]]></value></p>", "kq8Z<t3v"),
+        ("web.config", '<add c="Server=db;password=kq8Z&lt;t3v;Timeout=3"/>', "kq8Z<t3v"),
+        ("a.yaml", "# password: old7Zt3v\npassword: 'kq8Z''t3v'\n", "kq8Z't3v"),
+        ("a.yaml", "password: >-\n  kq8Zt3v\n  Lw9\n", "kq8Zt3v Lw9"),
+        ("a.yaml", "x: &a kq8Zt3v\npassword: *a\n", "kq8Zt3v"),
+        ("a.yaml", "kind: Secret\ndata:\n  password: a3E4WnQzdg==\n", "kq8Zt3v"),
+        ("a.yaml", "environment:\n- password=kq8Zt3v x;y=1\n", "kq8Zt3v x;y=1"),
+        ("a.properties", "! password=old7Zt3v\npassword kq8Z\\:t3\\\n   v\\u00e9 \n", "kq8Z:t3vé "),
+        ("a.json", '{// "password": "old7Zt3v"\n"password": "kq8Z\\u0026t3v",}', "kq8Z&t3v"),
+        ("a.toml", "[db]\npassword = '''\nkq8Z\\t3v''' # note\n", "kq8Z\\t3v"),
+        ("a.ini", "; password=old7Zt3v\npassword = kq8Zt3v Lw9\n", "kq8Zt3v Lw9"),
+        ("a.py", '# password = "old7Zt3v"\npassword = "kq8Z\\"t3v"\n', 'kq8Z"t3v'),
+        ("a.env", "URL=postgres://app:kq8Z%40t3v@db/x\n", "kq8Z@t3v"),
+    ],
+)
+def test_extract_returns_the_value_that_the_program_reads(folder: Path, file: str, text: str, value: str) -> None:
+    (folder / file).write_bytes(text.encode())
+    assert list(scan(f"-extract {file}").json.values()) == [value]
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "reason"),
+    [
+        ("a.env", "password=kq8Zt3#v\n", "as a comment"),
+        ("a.env", 'password="kq8Zt3$v"\n', "as a variable"),
+        ("a.env", 'password="kq8Zt3v\n', "not closed"),
+        ("a.env", "#password=kq8Zt3v\n", "commented out"),
+        ("a.ini", "password=kq8Zt3v ; note\n", "as a comment"),
+        ("a.ini", "password=kq8Zt3v\npassword=kq8Zt4v\n", "repeated names"),
+        ("a.yaml", "password: 01234567\n", "as a number"),
+        ("a.yaml", "password: kq8Zt3v\n{{ if }}\n", "not valid YAML"),
+        ("a.xml", "<password>\n  kq8Zt3v\n</password>", "white space"),
+        ("a.py", 'password = "kq8Zt3v" + suffix\n', "further text"),
+        ("a.sh", "password=kq8Zt3\\!v\n", "escapes"),
+        ("a.txt", "password: kq8Zt3v and more\n", "further text"),
+    ],
+)
+def test_extract_rejects_a_value_that_programs_read_differently(
+    folder: Path, file: str, text: str, reason: str
+) -> None:
+    (folder / file).write_text(text)
+    ended = scan(f"-extract {file}")
+    assert (ended.code, ended.out) == (1, "")
+    assert reason in ended.err
+    assert "kq8Z" not in ended.err

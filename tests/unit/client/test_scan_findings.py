@@ -141,5 +141,5 @@ def test_the_time_for_a_long_line_grows_with_its_length_only() -> None:
 
 
 def test_two_of_one_name_are_both_kept() -> None:
-    found = findings("".join(f"password={VALUE}{more}\n" for more in ("", "x", "", "y")), "a.ini")
+    found = findings("".join(f"[s{n}]\npassword={VALUE}{more}\n" for n, more in enumerate(("", "x", "", "y"))), "a.ini")
     assert by_name(found) == {"password": VALUE, "password_2": f"{VALUE}x", "password_3": f"{VALUE}y"}
