@@ -46,10 +46,11 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
       holdfast scan -extract .env | holdfast kv put secret/myapp/env -
     """
     from holdfast.client.scanning.files import Files
-    from holdfast.client.scanning.scanner import findings
+    from holdfast.client.scanning.scanner import findings, omitted_names
 
     files = Files(ignored=switches["ignored"], exclude=exclude)
     by_file: dict[str, list[Finding]] = {}
+    omitted: list[str] = []
     scanned = 0
     for root in paths:
         try:
@@ -57,10 +58,13 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
                 scanned += 1
                 if in_file := findings(text, str(path)):
                     by_file[str(path)] = in_file
+                    omitted += omitted_names(text, str(path), in_file) if switches["extract"] else []
         except OSError as problem:
             raise NotFound(f"cannot read {root}: {problem.strerror}.") from None
     if switches["extract"]:
         _extract(by_file)
+        if omitted:
+            app.caution(f"not extracted, because allowed or not recognized as secrets: {plain(', '.join(omitted))}.")
         return 0
     proposals = {name: _proposal(name, to) for name in by_file}
     left_out = dict(files.left_out)

@@ -147,8 +147,8 @@ def _parse_ini(text: str) -> Iterator[Setting]:
             ambiguity = "INI parsers differ in how they read repeated names and indented lines"
         elif re.search(r"[;#]", value):
             ambiguity = _COMMENT
-        elif re.search(r"""^["']|\\|%%|\$\{""", value):
-            ambiguity = "INI parsers differ in how they read its quotes or escapes"
+        elif re.search(r"""^["'\s]|\\|%%|\$\{""", value):
+            ambiguity = "INI parsers differ in how they read its quotes, escapes or leading white space"
         names.add(name)
         yield Setting(name, value, match.start("value"), match.start("value") + len(value), scope, ambiguity)
 

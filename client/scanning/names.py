@@ -59,12 +59,10 @@ def can_be_setting_secret(name: str, value: str) -> bool:
     """Return whether a parsed value can be a secret. Spaces and parentheses do not exclude one with a random word."""
     if can_be_secret(name, value):
         return True
-    if _TEMPLATE.search(value) or _REFERENCE.match(value.lstrip("([")) or _PLACEHOLDER.fullmatch(value):
+    excluded = _TEMPLATE.search(value) or _REFERENCE.match(value.lstrip("([")) or _PLACEHOLDER.fullmatch(value)
+    if excluded or len(value) < VALUE_CHARS_MIN or _PATH.fullmatch(value):
         return False
-    words = value.split()
-    return (len(words) > 1 or not _PATH.fullmatch(value)) and any(
-        len(word) >= VALUE_CHARS_MIN and re.search(r"[A-Za-z][0-9]+[A-Za-z]", word) for word in words
-    )
+    return re.search(r"[A-Za-z][0-9]+[A-Za-z]", value) is not None
 
 
 def can_be_secret(name: str, value: str, *, in_code: bool = False, word_ok: bool = True) -> bool:

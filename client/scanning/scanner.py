@@ -21,6 +21,7 @@ ALLOWED = re.compile(r"holdfast:allow|gitleaks:allow|pragma: allowlist secret", 
 
 _SHOWN_CHARS, _LONG = 4, 20
 
+_LONE_CR = re.compile(r"\r(?!\n)")
 _MISDECODED = re.compile("[\x80-\x9f\ud800-\udfff\ufffd]")
 _ENCODING = "its encoding is unknown; save the file as UTF-8"
 
@@ -74,7 +75,7 @@ class Finding:
 
 def findings(text: str, file: str) -> list[Finding]:
     """Return the secrets in a file's text, in order. The file name selects the detectors."""
-    name = PurePath(file.replace("\\", "/")).name.lower()
+    name, text = _base_name(file), _LONE_CR.sub("\n", text)
     spots = [*tokens(text)] if name in _LOCKS else _match_patterns(text, name)
     try:
         settings = parse_settings(text, name) if name not in _LOCKS and (spots or mentions_secret(text)) else None
@@ -95,6 +96,20 @@ def findings(text: str, file: str) -> list[Finding]:
             ambiguity = finding.ambiguity or (_ENCODING if _MISDECODED.search(finding.value) else "")
             results.append(replace(finding, line=line, column=start - begin + 1, ambiguity=ambiguity))
     return results
+
+
+def omitted_names(text: str, file: str, found: Sequence[Finding]) -> list[str]:
+    """Return the sensitive names in a configuration file whose values were not recognized as secrets."""
+    try:
+        settings = parse_settings(_LONE_CR.sub("\n", text), _base_name(file)) or ()
+    except MalformedFile:
+        return []
+    names = {setting.name for setting in settings if setting.value and is_sensitive_name(setting.name)}
+    return sorted(names - {finding.name for finding in found if finding.active})
+
+
+def _base_name(file: str) -> str:
+    return PurePath(file.replace("\\", "/")).name.lower()
 
 
 def _match_patterns(text: str, name: str = "") -> list[SecretMatch]:

@@ -138,6 +138,7 @@ def test_proposed_lines_are_quoted_for_the_shell(folder: Path) -> None:
         ("a.toml", "[db]\npassword = '''\nkq8Z\\t3v''' # note\n", "kq8Z\\t3v"),
         ("a.ini", "; password=old7Zt3v\npassword = kq8Zt3v Lw9\n", "kq8Zt3v Lw9"),
         ("a.py", '# password = "old7Zt3v"\npassword = "kq8Z\\"t3v"\n', 'kq8Z"t3v'),
+        ("a.env", '# note\rpassword="ab3De 9xZ"\r', "ab3De 9xZ"),
         ("a.env", "URL=postgres://app:kq8Z%40t3v@db/x\n", "kq8Z@t3v"),
     ],
 )
@@ -171,3 +172,10 @@ def test_extract_rejects_a_value_that_programs_read_differently(
     assert (ended.code, ended.out) == (1, "")
     assert reason in ended.err
     assert "kq8Z" not in ended.err
+
+
+def test_extract_names_the_sensitive_settings_that_it_omits(folder: Path) -> None:
+    (folder / "a.env").write_text(f"DB_PASSWORD={VALUE}\nADMIN_PASSWORD=abc\nHOST=db\n")
+    ended = scan("-extract a.env")
+    assert ended.json == {"DB_PASSWORD": VALUE}
+    assert ended.err.endswith("secrets: ADMIN_PASSWORD.\n")
