@@ -33,6 +33,7 @@ class WorkerMetrics:
     def __init__(self) -> None:
         self.ready = 0
         self.restarts = 0
+        self.handovers = 0
         self._running: dict[int, _Totals] = {}
         self._exited: _Totals = {}
 
@@ -65,6 +66,9 @@ class WorkerMetrics:
                     family.add_sample(name, dict(labels), value)
             yield family
         yield GaugeMetricFamily("holdfast_workers", "Worker processes that are serving clients.", value=self.ready)
+        yield CounterMetricFamily(
+            "holdfast_worker_handovers", "Requests that workers passed to the main process.", value=self.handovers
+        )
         yield CounterMetricFamily(
             "holdfast_worker_restarts",
             "Worker processes that crashed or got stuck and were replaced.",

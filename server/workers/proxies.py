@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NoReturn
 
@@ -28,6 +29,9 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Record
 from holdfast.storage.keyring import Keyring
 
+RECENT_RECORDS_MAX, RECENT_RECORD_BYTES_MAX = 2048, 4096
+"""The number and the size of the records that a worker remembers. A request reads many records twice, to validate it."""
+
 _FLAGS = ("node_retries", "counted", "authenticate_only")
 """The fields of a Request that matter within a node and that forwarding between nodes leaves out."""
 
@@ -42,6 +46,8 @@ class ConsensusProxy:
         """The requests that wait for a read barrier that has not been sent yet."""
         self._next_timeout_s = 0.0
         self._tasks: set[asyncio.Task[None]] = set()
+        self._recent: OrderedDict[bytes, list[Record | None]] = OrderedDict()
+        """Recently read records by key. The list is empty during the read, so a change meanwhile removes it too."""
         link.handlers["applied"] = self._applied
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
@@ -67,8 +73,20 @@ class ConsensusProxy:
 
     async def get(self, key: bytes) -> Record | None:
         """Return a record of the node's applied state."""
-        record = await self._link.call("get", key)
-        return None if record is None else Record(*record)
+        if recent := self._recent.get(key):
+            return recent[0]
+        recent = self._recent[key] = []
+        if len(self._recent) > RECENT_RECORDS_MAX:
+            self._recent.popitem(last=False)
+        fields = await self._link.call("get", key)
+        record = None if fields is None else Record(*fields)
+        if record is None or len(record.value) <= RECENT_RECORD_BYTES_MAX:
+            recent.append(record)
+        return record
+
+    def forget(self) -> None:
+        """Drop the recently read records."""
+        self._recent.clear()
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the values of several records."""
@@ -119,6 +137,8 @@ class ConsensusProxy:
                 passed.set_result(error)
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
+        for key in changed:
+            self._recent.pop(key, None)
         for listener in self._listeners:
             listener(revision, changed)
 

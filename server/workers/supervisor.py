@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import logging
 import mmap
 import os
@@ -78,7 +79,13 @@ class Supervisor:
 
     def attach(self, parts: NodeParts, *, app: App, ports: ClientPorts, leader_address: Callable[[], str]) -> None:
         """Connect the rest of the node. app: its gateways. leader_address: see `NodeHints`."""
-        self._parts, self._app, self._ports, self._leader_address = parts, app, ports, leader_address
+
+        def handle(request: Request) -> Awaitable[Response]:
+            self.metrics.handovers += 1
+            return parts.handle(request)
+
+        self._parts = dataclasses.replace(parts, handle=handle)
+        self._app, self._ports, self._leader_address = app, ports, leader_address
         parts.core.on_forget = self._forget
 
     def start(self) -> None:

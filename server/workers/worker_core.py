@@ -48,7 +48,8 @@ class WorkerCore:
     ) -> None:
         self.main = main = MainProxy(link, worker, runtime)
         self.suspension = SuspensionDetector(runtime.monotonic)
-        self._consensus = cast("Consensus", ConsensusProxy(link))  # any other method would raise AttributeError
+        proxy = ConsensusProxy(link)
+        self._consensus = cast("Consensus", proxy)  # any other method would raise AttributeError
         self._tasks: set[asyncio.Task[None]] = set()
         self._audit = AuditDevices(
             {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
@@ -77,6 +78,7 @@ class WorkerCore:
         )
         self.knows_token = self._core.inspector.knows_token
         self._consensus.subscribe(self._applied)
+        self._core.on_forget = proxy.forget
         link.handlers["forget"] = self._core.forget
 
     async def handle(self, request: Request) -> Response:

@@ -25,6 +25,14 @@ MUTANTS = (
         _WAITS,
     ),
     Mutant(
+        "workers_remember_changed_records",
+        "a worker returns the version of a secret that it read last",
+        _PROXIES,
+        "            self._recent.pop(key, None)\n",
+        "            pass\n",
+        _WAITS,
+    ),
+    Mutant(
         "workers_join_a_barrier_in_flight",
         "a read relies on a barrier that is older than the read",
         _PROXIES,
