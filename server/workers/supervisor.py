@@ -172,9 +172,10 @@ class Supervisor:
     async def _keep_running(self, number: int) -> None:
         """Run one worker after another under a number. The next starts when the last has released its audit files."""
         backoff_s = RESTART_S_MIN
-        while await self._unsealed.wait() and not self._stopped:
-            if not self._unsealed.is_set():  # sealed again before this task resumed
-                continue
+        while not self._stopped:
+            if not self._unsealed.is_set():
+                await self._unsealed.wait()
+                continue  # the node may have been sealed again before this task resumed
             worker, began_s = WorkerProcess(number, self._runtime.on_fatal), self._runtime.monotonic()
             exit_code = await self._run(worker)
             if worker.dismissed:
@@ -256,8 +257,10 @@ class Supervisor:
     async def _assign_ports(self) -> None:
         """Have the main process accept connections from when no worker does until all of them do."""
         paused = False
-        while await self._readiness_changed.wait() and not self._stopped:
+        while await self._readiness_changed.wait():
             self._readiness_changed.clear()
+            if self._stopped:
+                return
             if paused and not self.metrics.ready:
                 await self._ports.resume()
                 paused = False

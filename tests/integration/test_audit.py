@@ -29,7 +29,8 @@ def running(logs: Path) -> Iterator[Running]:
 
 def lines(logs: Path, *node_ids: str) -> list[dict[str, Any]]:
     folders = [logs / node_id for node_id in node_ids] or sorted(logs.iterdir())
-    return [json.loads(line) for folder in folders for line in (folder / "audit.log").read_text().splitlines()]
+    files = [file for folder in folders for file in sorted(folder.glob("audit*.log"), reverse=True)]  # workers' first
+    return [json.loads(line) for file in files for line in file.read_text().splitlines()]
 
 
 @pytest.mark.parametrize("path", ["{node_id}/some.log", "one.log"])
@@ -58,8 +59,8 @@ def test_every_request_is_in_the_log_of_a_node_and_no_value_is(running: Running,
         for kind in ("request", "response"):
             assert (kind, "update") in found
             assert (kind, "read") in found
-    assert VALUE not in "".join(file.read_text() for file in logs.glob("*/audit.log"))
-    assert running.token not in "".join(file.read_text() for file in logs.glob("*/audit.log"))
+    assert VALUE not in "".join(file.read_text() for file in logs.glob("*/audit*.log"))
+    assert running.token not in "".join(file.read_text() for file in logs.glob("*/audit*.log"))
 
 
 def test_sealing_and_unsealing_are_events_of_the_node(running: Running, logs: Path) -> None:
@@ -83,8 +84,8 @@ def test_the_chain_survives_kill_9_and_shows_what_was_removed(
     log = logs / node.node_id / "audit.log"
     with running.client(node.api_address) as client:
         client.kv.put("chained", {"n": 1})
-        while log.read_bytes().count(b"chained") < 10:  # whoever leads, a node records what it reads
-            client.kv.get("chained")
+        for _ in range(5):  # a node's main process records these reads, whichever node leads
+            client.logical.read("sys/internal/ui/mounts/secret/chained")
     before = len(log.read_bytes().splitlines())
     node.kill()
     running.restart([node])
@@ -93,7 +94,8 @@ def test_the_chain_survives_kill_9_and_shows_what_was_removed(
         client.kv.get("chained")
     copy = tmp_path / "audit.log"
     shutil.copy(log, copy)
-    shown = holdfast.json("audit", "verify", str(copy))
+    of_workers = [shutil.copy(file, tmp_path) for file in log.parent.glob("audit.worker-*.log")]
+    shown = holdfast.json("audit", "verify", str(copy), *of_workers)
     assert shown["valid"]
     assert shown["complete_from_start"]
     assert shown["lines"] > before
@@ -107,7 +109,7 @@ def test_the_chain_survives_kill_9_and_shows_what_was_removed(
         [*whole[:-1], whole[-1].replace(b'"type":"', b'"type": "')],  # the last one, which no other line vouches for
     ):
         copy.write_bytes(b"".join(spoiled))
-        assert holdfast.json("audit", "verify", str(copy), code=2)["problems"]
+        assert holdfast.json("audit", "verify", str(copy), *of_workers, code=2)["problems"]
 
 
 def test_a_leader_that_cannot_audit_hands_leadership_on(running: Running, logs: Path) -> None:
