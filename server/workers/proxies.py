@@ -30,7 +30,7 @@ from holdfast.storage.batch import Batch, Precondition, Record
 from holdfast.storage.keyring import Keyring
 
 RECENT_RECORDS_MAX, RECENT_RECORD_BYTES_MAX = 2048, 4096
-"""The number and the size of the records that a worker remembers. A request reads many records twice, to validate it."""
+"""The number and size of the records that a worker remembers. A request reads its records twice to validate them."""
 
 _FLAGS = ("node_retries", "counted", "authenticate_only")
 """The fields of a Request that matter within a node and that forwarding between nodes leaves out."""

@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 from support.command import Holdfast
-from support.fork_server import patient
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
@@ -33,9 +32,10 @@ def running() -> Iterator[Running]:
     """Three nodes, of which the first leads and has workers. Each worker costs about a second of CPU time to start."""
 
     def prepare(cluster: LocalCluster) -> None:
-        patient(cluster.nodes)
         for node in cluster.nodes:
-            configure(node, workers=WORKERS if node is cluster.nodes[0] else 0)
+            configure(node, workers=0, raft={"election_timeout": "8s"}, seal={"quorum_loss_grace": "60s"})
+        configure(cluster.nodes[0], workers=WORKERS)
+        cluster.nodes[0].environment["PYTHONSAFEPATH"] = "1"  # bypasses the fork server, which would not load a mutant
 
     with running_cluster(3, prepare) as running:
         with running.client(running.cluster.nodes[2].api_address) as third:
