@@ -123,10 +123,12 @@ class AutomaticJoin:
         self._founding = True  # set first, so that of two nodes that are initialized at once, at most one proceeds
         try:
             async with self._asking:
-                if (await self._ask_all()).cluster_exists or not self._raft.found_cluster():
+                reply = await self._ask_all()
+                if reply.cluster_exists or not self._raft.found_cluster():
                     raise FailedPrecondition(
                         "a node in cluster.retry_join already has a cluster or is being initialized, so this node"
                         " does not start a second cluster: it joins once that cluster is initialized and unsealed"
+                        + (f" ({reply.problem})" if reply.cluster_exists and reply.problem else "")
                     )
         finally:
             self._founding = False
