@@ -38,13 +38,14 @@ from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, Node
 from holdfast.server.node import Node
 from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.workers.supervisor import Supervisor
 
 T = TypeVar("T")
 
 TIMEOUT_S = 2.0
 _UNIX_TIME_S = 1_800_000_000.0
 
-_UNUSED_JOBS = ("standstill", "disk", "certificates", "versions", "feature level")
+_UNUSED_JOBS = ("certificate files", "standstill", "disk", "certificates", "versions", "feature level")
 _SLOW_JOBS = ("housekeeping", "deferred writes", "leases")
 
 
@@ -68,7 +69,7 @@ class _Unused:
     def start(self) -> None:
         pass
 
-    stop = step = check = start
+    stop = step = check = reload_if_changed = start
     available_bytes = 0
 
 
@@ -90,6 +91,8 @@ class SimulatedNode(Node):
         self._metrics = Metrics(version=holdfast.__version__)
         self._interceptor = SimpleNamespace(in_flight=0)
         self._certificates = _Unused()
+        self._peer_certificate = None
+        self._workers = Supervisor(self._config, self._runtime)
         self._network = self.endpoint
 
     def _open_audit(self) -> None:

@@ -27,6 +27,9 @@ class Database:
     def check(self, target: Target) -> None:
         """Accept every URL."""
 
+    def verifies_server(self, target: Target) -> bool:
+        return True
+
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
         await asyncio.sleep(0.01)
         for text in texts:
