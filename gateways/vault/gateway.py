@@ -25,8 +25,10 @@ from holdfast.gateways.vault.differences import (
     versioned_path_hint,
     with_token,
 )
+from holdfast.gateways.vault.disabled_features import with_disabled_features
 from holdfast.gateways.vault.errors import error_response
 from holdfast.gateways.vault.health import health_response, split_query
+from holdfast.gateways.vault.monitor import MONITOR_ENTRY, MONITOR_PATH, stream_log
 from holdfast.gateways.vault.requests import (
     WITH_BODY,
     VaultRequest,
@@ -115,6 +117,9 @@ class VaultGateway:
         body = await self._body(receive, path)
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
         parsed = _parse(scope, headers, path, b"" if deferred else body)
+        if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
+            follow = partial(stream_log, self._handle, parsed.data, receive)
+            return await self._interceptor.serve(MONITOR_ENTRY, _call_of, source, follow, send)
         if _wants_redirect(headers) and (leader := self._leader_address()):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
@@ -182,6 +187,8 @@ class VaultGateway:
 
 
 def _encode(response: Response, parsed: VaultRequest, call: Call) -> VaultResponse:
+    if parsed.operation is Operation.READ:
+        response = with_disabled_features(parsed.path, response)
     response = sort_keys(with_token(parsed.path, response, parsed.data, call.token), parsed)
     return build_response(response, parsed.operation, parsed.path, call.id)
 

@@ -173,6 +173,11 @@ class KeyPaths:
                 *root.paths("The generation of a root token."),
             ),
             sys_mount(
+                "generate-root-token",
+                "Generates a root token, authorized by a token and key shares (OpenBao's path).",
+                *root.paths("The generation of a root token.", guard=Guard.TOKEN),
+            ),
+            sys_mount(
                 "rotate",
                 "The data encryption key.",
                 PathSpec("", new_key(), "Rotates the data key.", sudo=True),

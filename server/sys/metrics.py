@@ -16,6 +16,7 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import sys_mount
+from holdfast.server.sys.monitor import LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 
 _LEVELS = {
@@ -75,6 +76,7 @@ class ObservingPaths:
         calls = act(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
         state = act(self._read_config, "Read this node's configuration, without secrets.", on_leader=False)
         return [
+            LogMonitor(self._config.node_id, _LEVELS).mount(),
             sys_mount("metrics", "Telemetry.", PathSpec("", {read: metrics}, "This node's metrics.")),
             sys_mount(
                 "in-flight-req",

@@ -46,18 +46,26 @@ class TokenCeremony:
         self._ceremony = ceremony
         self._generated = generated
 
-    def paths(self, about: str, under: str = "") -> Sequence[PathSpec]:
-        """Return the path declarations. about: the help text of `attempt`. under: the path prefix."""
-        shares = Guard.SHARES
+    def paths(self, about: str, under: str = "", *, guard: Guard = Guard.SHARES) -> Sequence[PathSpec]:
+        """Return the path declarations. about: the help text of `attempt`. under: the path prefix.
+
+        guard: with TOKEN, requests need a token with sudo in addition to the key shares.
+        """
+        sudo = guard is Guard.TOKEN
         attempt = {
-            Operation.READ: act(self._status, "Read the progress of the token generation.", guard=shares),
-            Operation.UPDATE: act(self._begin, "Start generating a token.", _BEGIN, guard=shares),
-            Operation.DELETE: act(self._cancel, "Cancel the token generation.", guard=shares),
+            Operation.READ: act(self._status, "Read the progress of the token generation.", guard=guard),
+            Operation.UPDATE: act(self._begin, "Start generating a token.", _BEGIN, guard=guard),
+            Operation.DELETE: act(self._cancel, "Cancel the token generation.", guard=guard),
         }
-        give = act(self._submit_share, "Submit a key share.", GIVEN, guard=shares)
+        give = act(self._submit_share, "Submit a key share.", GIVEN, guard=guard)
         return [
-            PathSpec(f"{under}attempt", attempt, about),
-            PathSpec(f"{under}update", {Operation.UPDATE: give}, "Authorizes the token generation with key shares."),
+            PathSpec(f"{under}attempt", attempt, about, sudo=sudo),
+            PathSpec(
+                f"{under}update",
+                {Operation.UPDATE: give},
+                "Authorizes the token generation with key shares.",
+                sudo=sudo,
+            ),
         ]
 
     async def _begin(self, ctx: ActionContext) -> Response:

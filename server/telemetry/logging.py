@@ -35,26 +35,8 @@ _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARN
 
 def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -> None:
     """Route structlog and the standard library's logging to `stream`. Called once, by the process that owns stderr."""
-    shared: list[Processor] = [
-        structlog.stdlib.add_logger_name,
-        structlog.stdlib.add_log_level,
-        structlog.processors.TimeStamper(fmt="iso", utc=True),
-        _NodeId(node_id),
-        describe_exception,
-        redact,
-    ]
-    renderer: Processor = (
-        structlog.processors.JSONRenderer(sort_keys=True)
-        if config.format == "json"
-        else structlog.dev.ConsoleRenderer(colors=stream.isatty())
-    )
     handler = logging.StreamHandler(stream)
-    handler.setFormatter(
-        structlog.stdlib.ProcessorFormatter(
-            foreign_pre_chain=[structlog.stdlib.ExtraAdder(), *shared],
-            processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer],
-        )
-    )
+    handler.setFormatter(formatter(node_id, config.format, colors=stream.isatty()))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(_LEVELS[config.level])
@@ -65,13 +47,37 @@ def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -
         processors=[
             structlog.stdlib.filter_by_level,
             structlog.stdlib.PositionalArgumentsFormatter(),
-            *shared,
+            *_shared_processors(node_id),
             structlog.stdlib.ProcessorFormatter.wrap_for_formatter,
         ],
         wrapper_class=structlog.stdlib.BoundLogger,
         logger_factory=structlog.stdlib.LoggerFactory(),
         cache_logger_on_first_use=False,
     )
+
+
+def formatter(node_id: str, log_format: str, *, colors: bool = False) -> logging.Formatter:
+    """Return a formatter of redacted log lines. log_format: "json", or anything else for readable text."""
+    renderer: Processor = (
+        structlog.processors.JSONRenderer(sort_keys=True)
+        if log_format == "json"
+        else structlog.dev.ConsoleRenderer(colors=colors)
+    )
+    return structlog.stdlib.ProcessorFormatter(
+        foreign_pre_chain=[structlog.stdlib.ExtraAdder(), *_shared_processors(node_id)],
+        processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, renderer],
+    )
+
+
+def _shared_processors(node_id: str) -> list[Processor]:
+    return [
+        structlog.stdlib.add_logger_name,
+        structlog.stdlib.add_log_level,
+        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        _NodeId(node_id),
+        describe_exception,
+        redact,
+    ]
 
 
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:

@@ -1,0 +1,86 @@
+"""`sys/monitor`: the new lines of this node's log. `gateways/vault/monitor.py` streams them to Vault's clients."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.plugin import Integer, Operation, PathSpec, Response, Text
+from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.server.sys import sys_mount
+from holdfast.server.telemetry.logging import formatter
+
+LINES_MAX = 1000
+"""The number of buffered lines. A reader that falls further behind is told how many lines it missed."""
+
+WAIT_S = 5.0
+"""The maximum time that a read waits for a new line."""
+
+_BATCH_S = 0.25
+"""The minimum duration of a read that waits. It limits the rate of requests and audit entries on a busy node."""
+
+_IDLE_S = 60.0
+"""The time after the last read at which lines are no longer buffered."""
+
+
+class LogMonitor(logging.Handler):
+    """Buffers log lines while a client reads them. levels: the logging levels, by Vault's names."""
+
+    def __init__(self, node_id: str, levels: Mapping[str, int]) -> None:
+        super().__init__()
+        self._levels = levels
+        self._formatters = {"standard": formatter(node_id, "console"), "json": formatter(node_id, "json")}
+        self._lines: deque[tuple[int, int, Mapping[str, str]]] = deque(maxlen=LINES_MAX)
+        """The number, the level and the text in each format."""
+        self._count = 0
+        self._detach: asyncio.TimerHandle | None = None
+
+    def mount(self) -> SystemMount:
+        """Return the system mount."""
+        parameters = {
+            "log_level": Text(
+                "The lowest level to return. Lines below the node's own level (sys/loggers) are not available.",
+                choices=tuple(self._levels),
+            ),
+            "log_format": Text("The format of the lines.", choices=tuple(self._formatters)),
+            "after": Integer("The cursor from the previous response. If omitted, only the cursor is returned."),
+        }
+        read = act(self._read, "Read new log lines. Over HTTP, they are streamed.", parameters, on_leader=False)
+        return sys_mount("monitor", "This node's log.", PathSpec("", {Operation.READ: read}, "This node's log."))
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Buffer a redacted line. Any thread may call this, with the handler's lock held."""
+        texts = {name: renderer.format(record) for name, renderer in self._formatters.items()}
+        self._count += 1
+        self._lines.append((self._count, record.levelno, texts))
+
+    async def _read(self, ctx: ActionContext) -> Response:
+        self._attach()
+        after, lowest = ctx.data["after"], self._levels[ctx.data["log_level"] or "info"]
+        if after is None:
+            return Response(data={"lines": [], "after": self._count})
+        with suppress(TimeoutError):
+            async with asyncio.timeout(min(WAIT_S, ctx.timeout_s / 2)):
+                await asyncio.sleep(_BATCH_S)
+                while not any(level >= lowest for _, level, _ in self._after(after)):  # noqa: ASYNC110 - threads log too
+                    await asyncio.sleep(_BATCH_S)
+        new = self._after(after)
+        lines = [texts[ctx.data["log_format"] or "standard"] for _, level, texts in new if level >= lowest]
+        if new and (missed := new[0][0] - after - 1):
+            lines.insert(0, f"Monitor dropped {missed} logs")
+        return Response(data={"lines": lines, "after": new[-1][0] if new else after})
+
+    def _after(self, number: int) -> list[tuple[int, int, Mapping[str, str]]]:
+        return [line for line in self._lines.copy() if line[0] > number]
+
+    def _attach(self) -> None:
+        """Receive log records until no client has read for a while, because formatting them costs CPU time."""
+        root = logging.getLogger()
+        root.addHandler(self)
+        if self._detach is not None:
+            self._detach.cancel()
+        self._detach = asyncio.get_running_loop().call_later(_IDLE_S, root.removeHandler, self)
