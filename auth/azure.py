@@ -48,7 +48,7 @@ _CONFIG: Mapping[str, Field] = {
     "tenant_id": Text("ID of the Microsoft Entra tenant.", required=True, pattern="[0-9A-Za-z.-]+", rule="a tenant ID"),
     "resource": Text("Audience (aud) that tokens must have, such as https://vault.example.com.", required=True),
     "jwks_url": Text(
-        "JWKS URL of the tenant, such as https://login.microsoftonline.com/TENANT/discovery/keys.", required=True
+        "JWKS URL of the tenant, such as https://login.microsoftonline.com/TENANT/discovery/keys. Logins need it."
     ),
     "jwks_ca_pem": Text("PEM-encoded CA certificates that verify jwks_url.", bytes_max=_PEM_BYTES_MAX),
     "client_id": Text("Client ID of an application that can read virtual machines. Needed for bound_locations."),
@@ -283,10 +283,9 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     same = all(getattr(before, name, None) == getattr(config, name) for name in places)
     if before is not None and same and not config.client_secret:
         config = msgspec.structs.replace(config, client_secret=before.client_secret)
-    for name in ("token_url", "resource_manager_url"):
+    for name in ("jwks_url", "token_url", "resource_manager_url"):
         if getattr(config, name):
             check_url(getattr(config, name), name)
-    check_url(config.jwks_url, "jwks_url")
     trust_of(config.jwks_ca_pem, "jwks_ca_pem")
     view.delete("keys")
     return config
@@ -294,6 +293,15 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 
 def _config_response(config: Config) -> dict[str, Any]:
     return {name: getattr(config, name) for name in _CONFIG if name != "client_secret"}
+
+
+def _missing_endpoint(config: Config) -> str:
+    if config.jwks_url:
+        return ""
+    return (
+        "logins fail until jwks_url is set, because Holdfast has no default endpoint: write"
+        f" jwks_url=https://login.microsoftonline.com/{config.tenant_id}/discovery/keys to the method's config"
+    )
 
 
 _SETTINGS = Settings(
@@ -304,5 +312,6 @@ _SETTINGS = Settings(
     help="Configure the Azure tenant and its signing keys.",
     deletes=True,
     stays=_config_response,
+    missing=_missing_endpoint,
 )
 _ROLES = Roles(Role, _ROLE, _check_role)

@@ -151,6 +151,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     alias, known = person.alias.lower() or name, account_facts(person)
     if alias in person.names:
         known[_USER_ENTRY] = alias
+    if config.directory.aliases_by_username:
+        alias = name
     others = tuple(
         other_name for other_name in dict.fromkeys((person.alias, *person.names)) if other_name and other_name != alias
     )

@@ -107,9 +107,10 @@ def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
 
 @lru_cache(maxsize=64)
 def parse(keys: str) -> Sequence[jwt.PyJWK]:
-    """Return the public signing keys of a JWKS. Raises ValueError if it has no usable keys."""
+    """Return the public signing keys of a JWKS. Raises ValueError if it is malformed or all its keys are."""
     try:
-        jwks = jwt.PyJWKSet.from_json(keys).keys
+        is_empty = json.loads(keys).get("keys", True) in (None, [])  # a new provider, which has not signed yet
+        jwks = [] if is_empty else jwt.PyJWKSet.from_json(keys).keys
     except (jwt.PyJWTError, UnsupportedAlgorithm, TypeError, AttributeError) as error:
         raise ValueError("no keys") from error
     return [key for key in jwks if key.key_type != "oct" and key.public_key_use in (None, "sig")]

@@ -34,8 +34,7 @@ _SINCE_0_3: Mapping[str, Field] = {
         "With upndomain and binddn, also find users by sAMAccountName.", default=False
     ),
     "username_as_alias": Boolean(
-        "Use the username as the entity alias. Rejected if userfilter, or upndomain with userattr, lets the username"
-        " differ from the value of userattr.",
+        "Use the username as the entity alias. Rejected with a custom userfilter, which can match several names.",
         default=False,
     ),
 }

@@ -14,6 +14,7 @@ from holdfast.common import insecure
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
+from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -80,6 +81,19 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
         attribute = self.userattr.lower()
         return _UPN if self.upndomain and attribute == "cn" else attribute
 
+    @property
+    def aliases_by_username(self) -> bool:
+        """Whether the entity alias is the name that the user logged in with, although it may differ from `userattr`."""
+        return self.username_as_alias and bool(self.upndomain) and self.userattr.lower() != "cn"
+
+    def risks(self) -> list[Risk]:
+        """Return the insecure settings."""
+        if not self.aliases_by_username:
+            return super().risks()
+        problem = "with username_as_alias and upndomain, a user with two login names can get two entities"
+        remedy = "enforce MFA by auth method instead of by entity, or set username_as_alias=false"
+        return [*super().risks(), Risk("username_as_alias", problem, remedy)]
+
     def check(self) -> None:
         """Raise InvalidArgument for an invalid configuration."""
         super().check()
@@ -87,10 +101,9 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
             raise InvalidArgument("userdn is missing: set it to the base DN of the users", field="userdn")
         if self.use_token_groups and not self.userdn:
             raise InvalidArgument("userdn is missing: use_token_groups reads the user's entry", field="userdn")
-        alias_differs = self.userfilter not in ("", USERS) or (self.upndomain and self.userattr.lower() != "cn")
-        if self.username_as_alias and alias_differs:
+        if self.username_as_alias and self.userfilter not in ("", USERS):
             raise InvalidArgument(
-                "username_as_alias cannot be combined with userfilter, or with upndomain and userattr, because a user"
+                "username_as_alias cannot be combined with userfilter, because a user"
                 " with several names would become several entities: set userattr to the attribute for the alias",
                 field="username_as_alias",
             )

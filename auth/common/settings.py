@@ -27,6 +27,7 @@ class Settings(Generic[T]):
     stays: returns the values that omitted parameters keep. If None, a write replaces the whole record, as some of
         Vault's do.
     risks: returns a record's insecure settings (`common/insecure.py`).
+    missing: returns what a record still lacks for logins, or "". A write then warns, and logins fail.
     """
 
     def __init__(
@@ -43,7 +44,9 @@ class Settings(Generic[T]):
         asks_outside: bool = False,
         stays: Callable[[T], Mapping[str, Any]] | None = None,
         risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
+        missing: Callable[[T], str] = lambda _: "",
     ) -> None:
+        self._missing = missing
         self._risks = risks
         self._kind = kind
         self._members = members
@@ -81,13 +84,20 @@ class Settings(Generic[T]):
         settings = await self.find(view)
         if settings is None:
             raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")
+        if problem := self._missing(settings):
+            raise FailedPrecondition(problem)
         insecure.enforce(self._risks(settings))
         return settings
 
     async def diagnose(self, view: StorageView) -> list[Finding]:
-        """Return a finding for each insecure setting of the stored configuration."""
+        """Return a finding for each insecure or missing setting of the stored configuration."""
         settings = await self.find(view)
-        return [] if settings is None else risk_findings(self._path, self._risks(settings))
+        if settings is None:
+            return []
+        incomplete = (
+            [Finding(self._path, problem, "complete the configuration")] if (problem := self._missing(settings)) else []
+        )
+        return [*incomplete, *risk_findings(self._path, self._risks(settings))]
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
         settings = await self.find(view)
@@ -102,7 +112,7 @@ class Settings(Generic[T]):
         settings = await self._make(ctx, view, before)
         warnings = insecure.accept(self._risks(settings))
         view.put(self._path, msgspec.msgpack.encode(settings))
-        return Response(warnings=warnings)
+        return Response(warnings=(*warnings, *filter(None, [self._missing(settings)])))
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         view.delete(self._path)

@@ -61,10 +61,9 @@ _CONFIG: Mapping[str, Field] = {
         "Google API endpoints. api serves the signing keys, such as https://www.googleapis.com. compute is"
         " the Compute Engine API, such as https://compute.googleapis.com.",
         members={
-            "api": Text("Base URL that replaces the Google API's default endpoint.", required=True),
+            "api": Text("Base URL that replaces the Google API's default endpoint. Logins need it."),
             "compute": Text("Base URL that replaces the Google API's default endpoint."),
         },
-        required=True,
     ),
     "credentials": JsonText(
         "JSON key file of a service account that can read Compute Engine instances.", secret=True, default=None
@@ -344,12 +343,14 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:  
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
-    custom_endpoint = ctx.data["custom_endpoint"]
+    custom_endpoint = ctx.data["custom_endpoint"] or {}
     places = {
         name: check_http_url(custom_endpoint[name], "custom_endpoint").rstrip("/")
         for name in custom_endpoint
         if custom_endpoint[name]
     }
+    if not places and before is not None:  # Terraform sends an empty object when the resource has no endpoints
+        places = {"api": before.api, "compute": before.compute}
     credentials = None if before is None else before.credentials
     if ctx.data["credentials"] is not None:
         credentials = gcp_instances.read_credentials(ctx.data["credentials"]) if ctx.data["credentials"] else None
@@ -362,7 +363,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     async for name in scan(view, "accounts"):
         view.delete(f"accounts/{name}")
     return Config(
-        api=places["api"],
+        api=places.get("api", ""),
         compute=places.get("compute", ""),
         credentials=credentials,
         iam_alias=aliases["iam_alias"],
@@ -379,6 +380,15 @@ def _config_response(config: Config) -> dict[str, Any]:
     return {**_stays(config), **({"client_email": config.credentials.client_email} if config.credentials else {})}
 
 
+def _missing_endpoint(config: Config) -> str:
+    if config.api:
+        return ""
+    return (
+        "logins fail until custom_endpoint is set, because Holdfast has no default endpoint: write"
+        ' {"custom_endpoint": {"api": "https://www.googleapis.com"}} to the method\'s config'
+    )
+
+
 _SETTINGS = Settings(
     Config,
     _CONFIG,
@@ -386,6 +396,7 @@ _SETTINGS = Settings(
     _config_response,
     help="Configure the Google API endpoints, the credentials and the entity aliases.",
     stays=_stays,
+    missing=_missing_endpoint,
     risks=lambda config: url_risks("custom_endpoint", config.api, config.compute),
 )
 

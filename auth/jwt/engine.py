@@ -177,7 +177,14 @@ class JwtMethod:
                         in_turn=False,
                         writes=True,
                         asks_outside=True,
-                    )
+                    ),
+                    Operation.UPDATE: OperationSpec(
+                        login_handler(_REFUSED, _return),
+                        "Log in and receive a token, with the parameters in the request body.",
+                        browser.RETURN,
+                        in_turn=False,
+                        asks_outside=True,
+                    ),
                 },
                 "Complete an OIDC login with the provider's authorization code.",
                 unauthenticated=True,
@@ -332,6 +339,8 @@ def _login_of(
     known = {_SAID: json.dumps(fitting), **({_OIDC_LOGIN: "true"} if is_oidc else {})}
     login = role.params.login(who, display_name=who, metadata=metadata, known=known)
     case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
+    if role.groups_claim and claims.claim(said, role.groups_claim) is None:  # a group's policies may deny access
+        raise LoginRejected("the claim in groups_claim is missing")
     return msgspec.structs.replace(login, groups=claims.groups(role, said), case_insensitive=case_insensitive)
 
 

@@ -69,6 +69,7 @@ _JWT = (
     Rejected("jwks_pairs", "use jwks_url, with one mount for each key set"),
     Rejected("provider_config distributed_claim_access_token", "groups are read only from the token's groups_claim"),
     Rejected("oidc_response_mode", "the provider must respond in the query", accepts=("query",)),
+    Rejected("id_token", "only the authorization code flow is available"),
     Rejected("oidc_response_types", "only the authorization code flow is available", accepts=("code",)),
     Harmless("unsupported_critical_cert_extensions", "a certificate with an unknown critical extension is rejected"),
     Harmless("verbose_oidc_logging", "tokens and claims are never logged"),

@@ -44,12 +44,14 @@ from holdfast.engines.gcp.records import (
     CONFIG,
     DOOMED,
     IMPERSONATED,
+    PENDING_CONFIG,
     PROPAGATION_S,
     ROLESETS,
     SETTLED_S,
     STATIC,
     Config,
     Impersonated,
+    PendingConfig,
     PendingDeletion,
     cancel_deletion,
     load_config,
@@ -58,6 +60,8 @@ from holdfast.engines.gcp.records import (
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _ROOT_KEY_LIFETIME = timedelta(days=3650)
+
+_NO_CREDENTIALS = "the engine cannot issue secrets until credentials is set: the node's own credentials are never used"
 
 _CONFIG: Mapping[str, Field] = {
     "credentials": JsonText("The JSON key file of the engine's service account.", secret=True, default=None),
@@ -170,14 +174,15 @@ class GcpEngine:
 
     async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the configuration, without the private key."""
-        config = await find(view, CONFIG, Config)
+        complete, pending = await find(view, CONFIG, Config), await find(view, PENDING_CONFIG, PendingConfig)
+        config = complete or pending
         if config is None:
             raise NotFound("the engine is not configured")
         return Response(
             data={
                 "ttl": config.ttl,
                 "max_ttl": config.max_ttl,
-                "service_account_email": config.credentials.client_email,
+                "service_account_email": "" if complete is None else complete.credentials.client_email,
                 "endpoint": config.endpoint,
                 **NO_SCHEDULED_ROTATION,
                 **NO_WORKLOAD_IDENTITY,
@@ -194,10 +199,14 @@ class GcpEngine:
                 raise InvalidArgument(
                     "credentials contains no RSA key: send the unmodified JSON key file", field="credentials"
                 )
-        elif before is None:
-            raise InvalidArgument(
-                "credentials is missing: the node's own credentials are never used", field="credentials"
-            )
+        if before is None:
+            pending = await find(view, PENDING_CONFIG, PendingConfig) or PendingConfig()
+            parameters = msgspec.structs.asdict(pending) | parameters
+            if "credentials" not in parameters:
+                check_url(parameters["endpoint"].replace("{service}", "iam"), "endpoint")
+                save(view, PENDING_CONFIG, PendingConfig(**parameters))
+                return Response(warnings=(_NO_CREDENTIALS,))
+            view.delete(PENDING_CONFIG)
         after = Config(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
         check_url(after.endpoint.replace("{service}", "iam"), "endpoint")
         check_url(after.credentials.token_uri, "credentials")

@@ -64,6 +64,19 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         return ApiContext(credentials=credentials, endpoint=self.endpoint, now=now)
 
 
+PENDING_CONFIG = "pending-config"
+"""The storage path of `PendingConfig`."""
+
+
+class PendingConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings that were written before any credentials. They become part of `Config` with the credentials."""
+
+    format: int = 1
+    endpoint: str = ENDPOINT
+    ttl: int = 0
+    max_ttl: int = 0
+
+
 class Account(msgspec.Struct, frozen=True, kw_only=True):
     """A roleset or static account. `project` is set for rolesets. The private key is used to request access tokens."""
 

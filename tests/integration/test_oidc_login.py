@@ -205,3 +205,10 @@ def test_the_command_waits_for_the_browser(provider: str, running: Running, tmp_
         found = client.logical.write("auth/token/lookup", {"token": token.strip()}).data
     assert found is not None
     assert found["display_name"] == f"{mode}-ada"
+
+
+async def test_the_callback_also_accepts_a_post(provider: str) -> None:
+    node = await node_with(provider)
+    brought = followed(await begun(node), "ada")
+    body = {"state": brought["state"], "code": brought["code"], "client_nonce": "mine"}
+    assert (await node.auth("auth/oidc/oidc/callback", body, token=""))["policies"] == ["default", "staff"]

@@ -400,3 +400,11 @@ async def test_a_kubernetes_token_does_not_outlive_a_maximum_ttl(path: str, para
     await rig.ask("update", path, {parameter: "5m"})
     with pytest.raises(InvalidArgument, match="at least ten minutes"):
         await rig.ask("update", "kubernetes/creds/web")
+
+
+async def test_gcp_settings_that_are_written_before_the_credentials_are_retained() -> None:
+    rig = await MountedRig(GcpEngine(FakeGoogle(), one_key)).begin({"config": {"ttl": "1h"}})
+    assert (await rig.ask("read", "gcp/config"))["service_account_email"] == ""
+    await rig.ask("update", "gcp/config", {"credentials": credentials()})
+    config = await rig.ask("read", "gcp/config")
+    assert (config["ttl"], bool(config["service_account_email"])) == (3600, True)
