@@ -130,6 +130,7 @@ class Core:
     check_disk_space: raises NoSpace when secrets engines must not store more data.
     waited_s: returns how long a request may have waited unread (`SuspensionDetector`).
     longest_ttl_s, default_ttl_s: the system's maximum and default TTL. A default of 0 means none.
+    api_url: the URL that this node advertises to clients.
     cache_bytes: the memory budget of the cache.
     main: given in a worker process (server/workers/DESIGN.md), to serve what needs the state of the whole node.
     """
@@ -156,6 +157,7 @@ class Core:
         waited_s: Callable[[], float] = lambda: 0.0,
         longest_ttl_s: int = LONGEST_TTL_S,
         default_ttl_s: int = 0,
+        api_url: str = "",
         cache_bytes: int = BUDGET_BYTES,
         main: MainProcess | None = None,
     ) -> None:
@@ -195,6 +197,7 @@ class Core:
             runtime=runtime,
             longest_ttl_s=longest_ttl_s,
             default_ttl_s=default_ttl_s,
+            api_url=api_url,
         )
         self._admission = Admission(
             node_id,
@@ -428,10 +431,11 @@ class Core:
             txn.view(tokens.tokens_prefix(ROOT)), now=self._runtime.now(), random_bytes=self._runtime.random_bytes
         )
 
-    async def bootstrap(self, txn: Transaction) -> str:
+    async def bootstrap(self, txn: Transaction, *, replaceable: bool = True) -> str:
         """Initialize a new cluster with the `secret/` mount, the token salt, the audit key and a root token.
 
         Returns the root token, which cannot be retrieved later.
+        replaceable: enabling an engine at `secret/` replaces the mount as long as it is unused.
         """
         now = self._runtime.now()
         kv = new_mount(
@@ -441,6 +445,7 @@ class Core:
             description="versioned secrets",
             random_bytes=self._runtime.random_bytes,
         )
+        kv = msgspec.structs.replace(kv, unused=replaceable)
         initialize_namespace(txn, ROOT, {"secret/": kv}, self._runtime.random_bytes)
         audit.create_key(txn.view(audit.AUDIT_PREFIX), self._runtime.random_bytes)
         return await self.create_root_token(txn)

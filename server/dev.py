@@ -233,6 +233,8 @@ async def _set_up(handle: Handle, options: DevOptions) -> tuple[str, str]:
     if options.kv_v1:
         await send("sys/mounts/secret", token, Operation.DELETE)
         await send("sys/mounts/secret", token, type="kv", options={"version": "1"})
+    else:  # a tuned mount is not replaced by enabling an engine there, as on Vault's development server
+        await send("sys/mounts/secret/tune", token)
     if options.root_token_id:
         try:
             await send("auth/token/create-orphan", token, id=options.root_token_id, policies=["root"])

@@ -107,6 +107,9 @@ class AuditEngine:
             raise InvalidArgument(f"no such type of audit device; the available types are: {available}", field="type")
         options: dict[str, str] = ctx.data["options"] or {}
         accepted = self._devices.types[kind].options
+        if "path" in options and "file_path" in accepted:  # Vault's older name for the option
+            options = dict(options)
+            options.setdefault("file_path", options.pop("path"))
         if not options.keys() <= accepted.keys() | table.FIXED_OPTIONS.keys():
             raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
         for name, value in table.FIXED_OPTIONS.items():

@@ -58,9 +58,8 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await directory(view).entity_of_alias_id(ctx.fields["id"])
     if entity is None:
         raise NotFound("no such alias: see identity/entity-alias/id")
-    return Response(
-        data=fields.alias_to_response(_alias_by_id(entity, ctx.fields["id"]), entity.id, await mounts(view))
-    )
+    alias = fields.alias_to_response(_alias_by_id(entity, ctx.fields["id"]), entity.id, await mounts(view))
+    return Response(data={**alias, "namespace_id": ctx.scope.id})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:

@@ -123,7 +123,7 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is None:
         return Response()
     await effects.authorize(ctx, effects.READ_ENTITY, entity)
-    return Response(data=await entities.to_response(entity, store, await mounts(view)))
+    return Response(data=await entities.to_response(ctx, entity, store, await mounts(view)))
 
 
 async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
@@ -141,7 +141,7 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
     if group is None:
         return Response()
     await effects.authorize(ctx, effects.READ_GROUP, group)
-    return await groups.to_response(group, store, await mounts(view))
+    return await groups.to_response(ctx, group, store, await mounts(view))
 
 
 def _criterion(ctx: HandlerContext) -> tuple[str, str, str]:

@@ -98,15 +98,16 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is None:
         raise NotFound("no such entity: see identity/entity/id")
     await effects.authorize(ctx, effects.READ_ENTITY, entity)
-    return Response(data=await to_response(entity, entities, await mounts(view)))
+    return Response(data=await to_response(ctx, entity, entities, await mounts(view)))
 
 
-async def to_response(entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
+async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
     """Return an entity in Vault's response format."""
     direct, inherited = await groups_of(entities, entity.groups)
     return {
         "id": entity.id,
         "name": entity.name,
+        "namespace_id": ctx.scope.id,
         "metadata": entity.metadata or None,
         "policies": list(entity.policies),
         "disabled": entity.disabled,
@@ -199,12 +200,9 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
     def info(_: str, entity: Entity) -> dict[str, Any]:
-        aliases = [
-            {"id": alias.id, "name": alias.name, "mount_accessor": alias.mount_accessor} for alias in entity.aliases
-        ]
-        return {"name": entity.name, "aliases": aliases}
+        return {"name": entity.name, "aliases": [fields.alias_summary(alias, table) for alias in entity.aliases]}
 
-    entities = directory(view)
+    entities, table = directory(view), await mounts(view)
     return await listing.by_id(ctx, entities, "entity", find=entities.entity, info=info, what="entities")
 
 

@@ -93,7 +93,14 @@ ALIAS_NAME = Text("Name of the user or group in the auth method, such as a usern
 def alias_data(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
     """Return an alias's `key_info` for a list response."""
     full = alias_to_response(alias, canonical_id, table)
-    return {name: full[name] for name in ("name", "canonical_id", "mount_accessor", "mount_path", "mount_type")}
+    names = "name canonical_id mount_accessor mount_path mount_type metadata custom_metadata local"
+    return {name: full[name] for name in names.split()}
+
+
+def alias_summary(alias: Alias, table: MountTable) -> dict[str, Any]:
+    """Return an alias as part of its entity's or group's `key_info`."""
+    full = alias_to_response(alias, "", table)
+    return {name: full[name] for name in ("id", "name", "mount_accessor", "mount_path", "mount_type")}
 
 
 def alias_to_response(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
@@ -107,10 +114,11 @@ def alias_to_response(alias: Alias, canonical_id: str, table: MountTable) -> dic
         "mount_path": path,
         "mount_type": "" if mount is None else mount.type,
         "metadata": alias.metadata or None,
-        "custom_metadata": alias.custom_metadata or None,
+        "custom_metadata": alias.custom_metadata,
         "creation_time": rfc3339(alias.created),
         "last_update_time": rfc3339(alias.updated),
         "local": False,
+        "merged_from_canonical_ids": None,
     }
 
 

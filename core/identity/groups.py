@@ -29,7 +29,7 @@ _ID: Mapping[str, Field] = {"id": Text("ID of the group or group alias.")}
 _ALIAS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
     "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
-    "canonical_id": Text("ID of the external group that owns the alias."),
+    "canonical_id": Text("ID of the external group that owns the alias. If omitted, a new group is created."),
 }
 
 
@@ -95,15 +95,16 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if group is None:
         raise NotFound("no such group: see identity/group/id")
     await effects.authorize(ctx, effects.READ_GROUP, group)
-    return await to_response(group, groups, await mounts(view))
+    return await to_response(ctx, group, groups, await mounts(view))
 
 
-async def to_response(group: Group, groups: Directory, table: MountTable) -> Response:
+async def to_response(ctx: HandlerContext, group: Group, groups: Directory, table: MountTable) -> Response:
     """Return a group in Vault's response format."""
     return Response(
         data={
             "id": group.id,
             "name": group.name,
+            "namespace_id": ctx.scope.id,
             "type": group.type.value,
             "metadata": group.metadata or None,
             "policies": list(group.policies),
@@ -151,14 +152,15 @@ def _type(data: Mapping[str, Any], before: Group | None) -> GroupType:
         return GroupType.INTERNAL if before is None else before.type
     type_ = GroupType(data["type"])
     if before is not None and before.type is not type_:
-        raise InvalidArgument("the type of a group cannot be changed: create a new group", field="type")
+        raise InvalidArgument("group type cannot be changed: create a new group", field="type")
     return type_
 
 
 def _require_internal(group: Group, member: str) -> None:
     if group.type is GroupType.EXTERNAL:
+        kind = "entities" if member == "member_entity_ids" else "groups"
         raise InvalidArgument(
-            "the members of an external group come from logins and cannot be set directly", field=member
+            f"member {kind} can't be set manually for external groups: their members come from logins", field=member
         )
 
 
@@ -202,9 +204,10 @@ async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
             "name": group.name,
             "num_member_groups": len(group.members),
             "num_parent_groups": len(group.parents),
+            **({} if group.alias is None else {"alias": fields.alias_summary(group.alias, table)}),
         }
 
-    groups = directory(view)
+    groups, table = directory(view), await mounts(view)
     return await listing.by_id(ctx, groups, "group", find=groups.group, info=info, what="groups")
 
 
@@ -225,7 +228,8 @@ async def _read_alias(ctx: HandlerContext, view: StorageView) -> Response:
     group = await directory(view).group_of_alias_id(ctx.fields["id"])
     if group is None or group.alias is None:
         raise NotFound("no such group alias: see identity/group-alias/id")
-    return Response(data=fields.alias_to_response(group.alias, group.id, await mounts(view)))
+    alias = fields.alias_to_response(group.alias, group.id, await mounts(view))
+    return Response(data={**alias, "namespace_id": ctx.scope.id})
 
 
 async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
@@ -241,6 +245,11 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("no mount has this accessor: see sys/auth", field="mount_accessor")
     canonical_id = ctx.data["canonical_id"]
     target = await groups.group(canonical_id) if canonical_id else owner
+    before = target
+    if target is None and not canonical_id:
+        group_id = new_id(ctx.random_bytes)
+        group_name = default_name("group", group_id)
+        target = Group(id=group_id, name=group_name, type=GroupType.EXTERNAL, created=ctx.now, updated=ctx.now)
     if target is None:
         raise InvalidArgument("canonical_id must be the ID of an external group", field="canonical_id")
     if target.type is not GroupType.EXTERNAL:
@@ -258,7 +267,7 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     )
     if owner is not None and owner.id != target.id:
         await groups.put_group(msgspec.structs.replace(owner, alias=None, updated=ctx.now), owner)
-    await groups.put_group(msgspec.structs.replace(target, alias=alias, updated=ctx.now), target)
+    await groups.put_group(msgspec.structs.replace(target, alias=alias, updated=ctx.now), before)
     return Response(data={"id": alias.id, "canonical_id": target.id})
 
 

@@ -13,7 +13,9 @@ from typing import Any
 
 import msgspec
 
+import holdfast
 from holdfast.core.mounts import tuning as mount_tuning
+from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
 from holdfast.core.mounts.kv_aliases import translate_kv_alias
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.table import (
@@ -61,13 +63,9 @@ That release stores three times as many bytes for each mount, and could not rewr
 RESERVED = ("sys", "auth", "audit", "cubbyhole", "identity")
 """First path segments that a secrets engine cannot use."""
 
-TOKEN_PATH = "auth/token/"  # noqa: S105  (a path)
-"""The path of the built-in token auth method."""
-
 _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _TUNE = "tune"
 _BASE = {Kind.SECRET: "", Kind.AUTH: AUTH_PREFIX}
-_TOKEN = Mount(type="token", uuid="", created="", description="token based credentials", kind=Kind.AUTH)
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", default=None),
@@ -77,6 +75,14 @@ _WRITE: Mapping[str, Field] = {
     **mount_tuning.CONFIG,
 }
 _MOUNT = {"path": "Path of the mount. Append /tune for its settings."}
+_PLUGIN_FIELDS = {
+    "deprecation_status": "supported",
+    "external_entropy_access": False,
+    "plugin_version": "",
+    "running_plugin_version": f"v{holdfast.__version__}+builtin",
+    "running_sha256": "",
+    "seal_wrap": False,
+}
 
 _MOVE = (Via("update remount", in_handler=True),)
 _DISABLE = {
@@ -167,15 +173,39 @@ class MountsEngine:
         path, settings = _parse_target(ctx)
         await check_no_namespace(view, path)
         table = await mount_table_in(view)
+        if path == TOKEN_PATH and settings:
+            return await self._tune_token_method(ctx, view)
         if path == TOKEN_PATH:
             raise InvalidArgument("the token auth method is built in and cannot be changed", field="path")
-        mount = self._tune(ctx, table, path) if settings else self._enable(ctx, table, path)
+        if path in BUILT_IN and settings:
+            raise InvalidArgument(f"the built-in mount {path} has no settings to tune", field="path")
+        if not settings and await _is_replaceable(view, table.mounts.get(path)):
+            table = MountTable({other: mount for other, mount in table.mounts.items() if other != path}, table.dropping)
+        mount = self._tune(ctx, _get_mount(table, path)) if settings else self._enable(ctx, table, path)
         await self._check_lockout(view, mount)
         if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
             (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
         record = MountTable({**table.mounts, path: mount}, table.dropping).encode()
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
+        return Response()
+
+    async def _tune_token_method(self, ctx: HandlerContext, view: StorageView) -> Response:
+        mount = self._tune(ctx, (await built_in_mounts(view, ctx.scope))[TOKEN_PATH])
+        for name in mount_tuning.CONFIG.keys() - {"default_lease_ttl", "max_lease_ttl"}:
+            value = mount.config.user_lockout if name == "user_lockout_config" else ctx.data[name]
+            if value and value not in ("default-service", "hidden"):  # clients send these defaults back
+                raise InvalidArgument(
+                    f"{name} does not apply to the token auth method: only its TTLs and description can be tuned",
+                    field=name,
+                )
+        (await view.feature_level()).require(FeatureLevel.V0_3, "tuning the token auth method")
+        tuning = TokenTuning(
+            description=mount.description,
+            default_ttl_s=mount.config.default_lease_ttl_s,
+            max_ttl_s=mount.config.max_lease_ttl_s,
+        )
+        view.put(TOKEN_TUNING_NAME, msgspec.msgpack.encode(tuning))
         return Response()
 
     async def _check_lockout(self, view: StorageView, mount: Mount) -> None:
@@ -230,8 +260,7 @@ class MountsEngine:
             raise Conflict("the generated mount accessor is already in use: retry the request")
         return mount
 
-    def _tune(self, ctx: HandlerContext, table: MountTable, path: str) -> Mount:
-        mount = _get_mount(table, path)
+    def _tune(self, ctx: HandlerContext, mount: Mount) -> Mount:
         if ctx.data["local"] is not None:
             raise InvalidArgument("local cannot be changed after a mount is enabled: enable a new mount", field="local")
         if ctx.data["type"]:
@@ -251,7 +280,7 @@ class MountsEngine:
             check_change = getattr(self._plugins[mount.kind].get(mount.type), "check_change", None)
             if check_change is not None:
                 check_change(mount.options, changes["options"])
-        return msgspec.structs.replace(mount, **changes)
+        return msgspec.structs.replace(mount, **changes, unused=False)
 
     def _options(self, kind: Kind, type_: str, data: Mapping[str, Any]) -> dict[str, str]:
         options: dict[str, str] = data["options"] or {}
@@ -265,25 +294,34 @@ class MountsEngine:
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     kind = Kind.AUTH if ctx.path == "auth" else Kind.SECRET
+    built_in = await built_in_mounts(view, ctx.scope)
+    if not ctx.vault_api:  # gRPC clients take every entry except sys/ for a mount that they can manage
+        del built_in["cubbyhole/"], built_in["identity/"]
     mounts = {
-        path.removeprefix(_BASE[kind]): _to_response(mount)
-        async for path, mount in paced((await mount_table_in(view)).mounts.items())
+        path.removeprefix(_BASE[kind]): describe_mount(mount, vault_api=ctx.vault_api)
+        async for path, mount in paced({**(await mount_table_in(view)).mounts, **built_in}.items())
         if mount.kind is kind
     }
-    if kind is Kind.SECRET:
-        mounts["sys/"] = _to_response(Mount(type="system", uuid="", created="", description="system endpoints"))
-    else:
-        mounts["token/"] = _to_response(_TOKEN)
     return Response(data=dict(sorted(mounts.items())))
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     path, settings = _parse_target(ctx)
-    mount = _TOKEN if path == TOKEN_PATH else _get_mount(await mount_table_in(view), path)
+    table = MountTable(await built_in_mounts(view, ctx.scope)) if path in BUILT_IN else await mount_table_in(view)
+    mount = _get_mount(table, path)
     if settings:
         config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s, ctx.default_ttl_s)
+        config = _with_token_type(config, mount) if ctx.vault_api else config
         return Response(data={"description": mount.description, "options": mount.options or None, **config})
-    return Response(data=_to_response(mount))
+    return Response(data=describe_mount(mount, vault_api=ctx.vault_api))
+
+
+async def _is_replaceable(view: StorageView, mount: Mount | None) -> bool:
+    """Return whether a mount is the default `secret/` that was never used. Vault's scripts expect that path to be free.
+
+    The first write to the mount rewrites the mount table (`mark_used`), so it conflicts with the replacement.
+    """
+    return mount is not None and mount.unused and await view.feature_level() >= FeatureLevel.V0_3
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
@@ -297,6 +335,8 @@ async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("to disable a mount, use its path without /tune", field="path")
     if path == TOKEN_PATH:
         raise InvalidArgument("the token auth method is built in and cannot be disabled", field="path")
+    if path in BUILT_IN:
+        raise InvalidArgument(f"cannot unmount {path}: the mount is built in", field="path")
     _checked_kind(ctx, path)
     table = await mount_table_in(view)
     mounts = dict(table.mounts)
@@ -322,7 +362,7 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     await ctx.authorize(_DISABLE[mount.kind], {"path": old_name})
     await ctx.authorize(_ENABLE[mount.kind], {"path": new_name}, parameters={"type": mount.type})
     _check_path_available(MountTable(mounts), target)
-    _store_table(view, table, {**mounts, target: mount})
+    _store_table(view, table, {**mounts, target: msgspec.structs.replace(mount, unused=False)})
     return Response(data={"migration_id": mount.uuid})
 
 
@@ -403,14 +443,22 @@ def _store_table(
     view.put(MOUNTS_NAME, MountTable(mounts, table.dropping if dropping is None else dropping).encode())
 
 
-def _to_response(mount: Mount) -> dict[str, Any]:
-    return {
+def describe_mount(mount: Mount, *, vault_api: bool) -> dict[str, Any]:
+    """Return a mount's entry in `sys/mounts` or `sys/auth`. vault_api: add the fields for Vault's clients."""
+    entry: dict[str, Any] = {
         "type": mount.type,
         "uuid": mount.uuid,
-        "accessor": mount.accessor if mount.uuid else "",
+        "accessor": mount.accessor,
         "description": mount.description,
         "options": mount.options or None,
         "config": mount_tuning.to_response(mount.config),
         "created_time": mount.created,
         "local": mount.local,
     }
+    if vault_api:
+        entry |= {**_PLUGIN_FIELDS, "options": mount.options, "config": _with_token_type(entry["config"], mount)}
+    return entry
+
+
+def _with_token_type(config: dict[str, Any], mount: Mount) -> dict[str, Any]:
+    return {"token_type": "default-service", **config} if mount.kind is Kind.AUTH else config

@@ -8,19 +8,24 @@ detect the KV version.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import holdfast
 from holdfast.core.identity import identity_prefix, policies_of
+from holdfast.core.mounts.built_in import built_in_mounts
+from holdfast.core.mounts.engine import describe_mount
 from holdfast.core.mounts.openapi import Mounted, document
 from holdfast.core.mounts.path_help import describe_path, engine_help, mount_text, path_text
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.router import MountedEngine, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MountTable, mount_table
+from holdfast.core.mounts.table import Mount, MountTable, mount_table
+from holdfast.core.mounts.tuning import effective_settings
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.names import paced
+from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import NotFound, PermissionDenied
@@ -45,7 +50,14 @@ class Introspection:
 
     type = "internal"
     help = "Path help, the OpenAPI document and mount information."
-    sole_routes = ("help/{path...}", "specs/openapi", "ui/mounts", "ui/mounts/{path...}")
+    sole_routes = (
+        "help/{path...}",
+        "specs/openapi",
+        "ui/mounts",
+        "ui/mounts/{path...}",
+        "ui/namespaces",
+        "ui/resultant-acl",
+    )
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths. They receive the whole storage tree, because they read policies and the mount table."""
@@ -78,6 +90,19 @@ class Introspection:
                 captures=path,
                 tree=True,
                 every_token=True,
+            ),
+            PathSpec(
+                "ui/namespaces",
+                {Operation.READ: OperationSpec(self._list_namespaces, "List the namespaces.")},
+                "The current namespace, and those of its descendants in which the token's policies grant anything.",
+                tree=True,
+                every_token=True,
+            ),
+            PathSpec(
+                "ui/resultant-acl",
+                {Operation.READ: OperationSpec(self._resultant_acl, "Read the token's capabilities by path pattern.")},
+                "The merged rules of the token's policies.",
+                tree=True,
             ),
         )
 
@@ -118,16 +143,43 @@ class Introspection:
 
     async def _list_mounts(self, ctx: HandlerContext, view: StorageView) -> Response:
         by_kind: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
+        entries = await _table_entries(view, ctx.scope)
         for mount in await self._visible_mounts(ctx, view, listed=True):
-            if mount.kind in by_kind:
-                by_kind[mount.kind][mount.path.removeprefix("auth/")] = _to_response(mount)
+            entry = entries.get(mount.path)
+            if mount.kind in by_kind or (entry is not None and ctx.vault_api):
+                assert entry is not None
+                by_kind[entry.kind][mount.path.removeprefix("auth/")] = _to_response(ctx, mount, entry)
         return Response(data=by_kind)
+
+    async def _list_namespaces(self, ctx: HandlerContext, view: StorageView) -> Response:
+        assert isinstance(view, Transaction)
+        acl = await self._caller_acl(ctx, view)
+        below = [path for path in (await stored_namespaces(view)).by_path if path.startswith(ctx.scope.path)]
+        keys = {
+            path.removeprefix(ctx.scope.path)
+            async for path in paced(below)
+            if acl is None or await self._policies.ask(acl, acl.reaches, path.removeprefix(ctx.caller.scope.path))
+        }
+        return Response(data={"keys": sorted({"", *keys})})
+
+    async def _resultant_acl(self, ctx: HandlerContext, view: StorageView) -> Response:
+        assert isinstance(view, Transaction)
+        acl = await self._caller_acl(ctx, view)
+        if acl is None:
+            return Response(data={"root": True, "chroot_namespace": ""})
+        exact, globs = dict[str, Any](), dict[str, Any]()
+        async for pattern, rules in paced(acl.merged_rules().items()):
+            is_glob = pattern.endswith("*") or "+" in pattern.split("/")
+            key = ctx.caller.scope.path + pattern.removesuffix("*")
+            (globs if is_glob else exact)[key] = {"capabilities": sorted(rules.capabilities)}
+        return Response(data={"root": False, "chroot_namespace": "", "exact_paths": exact, "glob_paths": globs})
 
     async def _mount_of(self, ctx: HandlerContext, view: StorageView) -> Response:
         scope, mount, _ = await self._resolve(ctx, view)
         path = scope.path.removeprefix(ctx.scope.path) + mount.path
         limited = bool(ctx.caller.token.num_uses)  # lets shell completion avoid consuming uses
-        return Response(data={"path": path, **_to_response(mount), "token_uses_limited": limited})
+        entry = (await _table_entries(view, scope)).get(mount.path)
+        return Response(data={"path": path, **_to_response(ctx, mount, entry), "token_uses_limited": limited})
 
     async def _resolve(self, ctx: HandlerContext, view: StorageView) -> tuple[Scope, MountedEngine, str]:
         """Return the namespace and mount that serve a request path, and the rest of the path."""
@@ -148,15 +200,21 @@ class Introspection:
         scope = scope or ctx.scope
         table = await mount_table(view, scope)
         mounts = sorted(self._mounted(table, scope), key=lambda mount: mount.path)
+        acl = await self._caller_acl(ctx, view)
+        if acl is None:
+            return mounts
+        base = scope.path.removeprefix(ctx.caller.scope.path)
+        return [mount for mount in mounts if acl.reaches(base + mount.path) or (listed and mount.listed)]
+
+    async def _caller_acl(self, ctx: HandlerContext, view: Transaction) -> Acl | None:
+        """Return the caller's compiled policies, or None for a root token."""
         caller = ctx.caller
         if ROOT_POLICY in caller.policies:
-            return mounts
+            return None
         subject = None
         if caller.entity_id:
             subject = (await policies_of(view.view(identity_prefix(caller.scope)), caller.entity_id)).subject
-        acl = await self._policies.acl(view, caller.scope, caller.policies, subject)
-        base = scope.path.removeprefix(caller.scope.path)
-        return [mount for mount in mounts if acl.reaches(base + mount.path) or (listed and mount.listed)]
+        return await self._policies.acl(view, caller.scope, caller.policies, subject)
 
 
 def _resolve(seen: Sequence[MountedEngine], path: str) -> tuple[MountedEngine, str]:
@@ -176,5 +234,17 @@ def _matches(spec: PathSpec, below: str) -> bool:
     return any(pattern.match(segments, operation) is not None for operation in spec.operations)
 
 
-def _to_response(mount: MountedEngine) -> dict[str, Any]:
+async def _table_entries(view: StorageView, scope: Scope) -> Mapping[str, Mount]:
+    """Return the entries of a namespace's enabled and built-in mounts, by path."""
+    assert isinstance(view, Transaction)
+    return {**(await mount_table(view, scope)).mounts, **await built_in_mounts(view.view(scope.shared()), scope)}
+
+
+def _to_response(ctx: HandlerContext, mount: MountedEngine, entry: Mount | None) -> dict[str, Any]:
+    """Describe a mount. Its accessor and settings are included for Vault's clients."""
+    if entry is not None and ctx.vault_api:
+        described = describe_mount(entry, vault_api=True)
+        effective = effective_settings(entry.config, ctx.longest_ttl_s, ctx.default_ttl_s)
+        described["config"] |= {name: effective[name] for name in ("default_lease_ttl", "max_lease_ttl")}
+        return described
     return {"type": mount.engine.type, "description": mount.description, "options": mount.options or None}

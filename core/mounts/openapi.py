@@ -7,8 +7,8 @@ patches and DELETE deletes.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 from holdfast.core.mounts.path_help import capabilities
@@ -28,6 +28,12 @@ _VERBS = {
     Operation.PATCH: "patch",
     Operation.DELETE: "delete",
 }
+
+_TUNING = {
+    "sys/mounts/{path...}": ("mounts/{path...}/tune", "mounts/auth/{path...}/tune"),
+    "sys/auth/{path...}": ("auth/{path...}/tune",),
+}
+"""The tuning paths, by the declaration that serves them. A pattern cannot have a literal after `{path...}`."""
 
 _ERRORS = {
     "400": "A parameter or the path is invalid.",
@@ -52,6 +58,9 @@ def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
     for mount in mounts:
         for spec in mount.specs:
             paths.setdefault(_template(mount.path, spec.pattern), _path(mount, spec))
+        for spec in mount.specs:
+            for variant in _variants(mount, spec):
+                paths.setdefault(_template(mount.path, variant.pattern), _path(mount, variant))
     return {
         "openapi": VERSION,
         "info": {
@@ -67,6 +76,18 @@ def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
             "schemas": {"Answer": _RESPONSE_SCHEMA, "Errors": _ERROR_SCHEMA},
         },
     }
+
+
+def _variants(mount: Mounted, spec: PathSpec) -> Iterator[PathSpec]:
+    """Yield the paths that a declaration also serves, but that its OpenAPI path template does not express."""
+    operations: dict[Operation, OperationSpec] = {
+        operation: declared for operation, declared in spec.operations.items() if operation is not Operation.DELETE
+    }
+    for pattern in _TUNING.get(mount.path + spec.pattern, ()):
+        yield replace(spec, pattern=pattern, operations=operations)
+    if spec.pattern.endswith("...}") and Operation.LIST in spec.operations:  # a list may leave the capture empty
+        listing = {Operation.LIST: spec.operations[Operation.LIST]}
+        yield replace(spec, pattern=spec.pattern.rpartition("/")[0], operations=listing)
 
 
 def _template(mount: str, pattern: str) -> str:

@@ -80,6 +80,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     created: RFC 3339, UTC.
     local: the mount exists on all replicated clusters, but each has its own data.
+    unused: the mount was created by initialization and was never written to, tuned or moved.
     """
 
     type: str
@@ -90,6 +91,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     kind: Kind = Kind.SECRET
     config: MountConfig = MountConfig()
     local: bool = False
+    unused: bool = False
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""
@@ -179,6 +181,13 @@ async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
 async def find_mount_table(txn: Transaction, scope: Scope) -> MountTable | None:
     """Read a namespace's mount table like `mount_table`, but return None if it is missing."""
     return await txn.parsed(scope.shared(MOUNTS_NAME), _decode_if_present)
+
+
+async def mark_used(txn: Transaction, scope: Scope, path: str) -> None:
+    """Clear the `unused` flag of the mount at a path, in the transaction of the first write to the mount."""
+    table = await mount_table(txn, scope)
+    used = msgspec.structs.replace(table.mounts[path], unused=False)
+    txn.put(scope.shared(MOUNTS_NAME), MountTable({**table.mounts, path: used}, table.dropping).encode())
 
 
 class _ParsingView(Protocol):

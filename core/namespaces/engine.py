@@ -31,10 +31,10 @@ from holdfast.core.namespaces.table import (
     stored_namespaces,
 )
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.fields import Boolean, Field, Object
+from holdfast.core.plugin.fields import Boolean, Field, Json, Object
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
 
 RESERVED = ("root", "sys", "auth", "audit", "cubbyhole", "identity", "api-lock")
@@ -70,6 +70,16 @@ class _MetadataPatch(Object):
 _METADATA: Mapping[str, Field] = {
     "custom_metadata": _MetadataPatch("Custom metadata of the namespace, as string key-value pairs.")
 }
+_CREATE: Mapping[str, Field] = {
+    **_METADATA,
+    "seal": Json("OpenBao's seal configuration. It is rejected, because a namespace has no seal of its own."),
+    "pgp_keys": Json("OpenBao's recipients of the namespace's key shares. It is rejected like seal."),
+}
+
+_SEAL_ACTIONS = ("seal", "unseal", "seal-status", "delete-sealed")
+"""The last path segments of OpenBao's operations on sealable namespaces."""
+
+_NO_SEAL = "a namespace has no seal of its own in Holdfast: to block its requests, use sys/namespaces/api-lock/lock"
 
 
 def namespace_mounts() -> Sequence[SystemMount]:
@@ -110,7 +120,7 @@ class NamespacesEngine:
                 "{path...}",
                 {
                     Operation.READ: OperationSpec(_read, "Read a namespace."),
-                    Operation.UPDATE: OperationSpec(_create, "Create a namespace.", _METADATA),
+                    Operation.UPDATE: OperationSpec(_create, "Create a namespace.", _CREATE),
                     Operation.PATCH: OperationSpec(
                         _patch, "Patch a namespace's custom metadata. A null value removes the key.", _METADATA
                     ),
@@ -169,6 +179,10 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
         raise AlreadyExists(
             "a namespace with this name already exists: choose another name, or use PATCH to change its metadata"
         )
+    _reject_seal_action(ctx)
+    for name in ("seal", "pgp_keys"):
+        if ctx.data[name]:
+            raise InvalidArgument(_NO_SEAL, field=name)
     parent = await _parent_for(txn, table, path)
     if len(table.by_path) >= NAMESPACES_MAX:
         raise FailedPrecondition(f"the limit of {NAMESPACES_MAX} namespaces is reached: delete one first")
@@ -188,6 +202,16 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     txn.put(metadata_path(path, parent), about.encode())
     initialize_namespace(txn, Scope(created.id, created.uuid, path), {}, ctx.random_bytes)
     return Response(data=await _to_response(txn, table, path))
+
+
+def _reject_seal_action(ctx: HandlerContext) -> None:
+    """Raise Unimplemented for one of OpenBao's seal operations, whose path also looks like a missing child namespace.
+
+    A namespace with such a name can still be created by a request that is sent to its parent.
+    """
+    parent, _, name = ctx.fields["path"].rpartition("/")
+    if ctx.vault_api and parent and name in _SEAL_ACTIONS:
+        raise Unimplemented(_NO_SEAL)
 
 
 async def _parent_for(txn: Transaction, table: Namespaces, path: str) -> Scope:
@@ -231,6 +255,7 @@ async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
     table = await stored_namespaces(txn)
     scope = table.scope(f"{ctx.scope.path}{ctx.fields['path']}/")
     if scope is None:  # as in Vault, deleting a missing namespace succeeds
+        _reject_seal_action(ctx)
         return Response()
     table.check_open(scope)
     if any(path.startswith(scope.path) and path != scope.path for path in table.by_path):
@@ -245,6 +270,7 @@ def _existing(ctx: HandlerContext, table: Namespaces) -> str:
     """Return the full path of the namespace that a request targets. Raises NotFound."""
     path = f"{ctx.scope.path}{ctx.fields['path']}/"
     if path not in table.by_path:
+        _reject_seal_action(ctx)
         raise NotFound("no such namespace: see `holdfast namespace list`")
     return path
 

@@ -37,6 +37,7 @@ class Contexts:
         runtime: Runtime,
         longest_ttl_s: int = LONGEST_TTL_S,
         default_ttl_s: int = 0,
+        api_url: str = "",
     ) -> None:
         self.effects = effects
         self._workers = workers
@@ -45,6 +46,7 @@ class Contexts:
         self._runtime = runtime
         self._longest_ttl_s = longest_ttl_s
         self._default_ttl_s = default_ttl_s
+        self._api_url = api_url
 
     def of(
         self,
@@ -83,6 +85,7 @@ class Contexts:
             make_password=partial(generate_password, txn, call.namespace_path.scope, self._runtime.random_bytes),
             longest_ttl_s=self._longest_ttl_s,
             default_ttl_s=self._default_ttl_s,
+            api_url=self._api_url,
             mount_ttl_s=(route.mount.config.default_lease_ttl_s if route.mount else 0) or self._default_ttl_s,
             mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
         )

@@ -17,6 +17,8 @@ from holdfast.cluster.raft.consensus import Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mark_used
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, HandOver, Limits
 from holdfast.core.pipeline.committer import REJECTED, Committer, Reevaluate
@@ -287,6 +289,8 @@ class WritePath:
         except HoldfastError as error:
             await self.secondary.confirm_rejection(call, admitted, error)
             raise
+        if effective.route.mount is not None and effective.route.mount.unused and txn.writes:
+            await mark_used(txn, ROOT, effective.route.mount_path)
         if on_secondary:
             await self.secondary.confirm_result(call, txn, effective, result)
         response = result if result.refusal else await self._postprocessor.finish(txn, call, effective, result)

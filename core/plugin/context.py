@@ -176,6 +176,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     default_ttl_s: the system's default TTL in seconds; 0 if unset.
     mount_ttl_s: the default TTL in seconds: the mount's, else the system's; 0 if neither is set.
     mount_max_ttl_s: the mount's maximum TTL in seconds; 0 if unset.
+    api_url: the URL that this node advertises to clients; empty outside a node.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
     vault_api: whether the request came through Vault's HTTP API, where some defaults differ from those of gRPC.
     """
@@ -206,6 +207,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     effects: Sequence[RouteEffect] = ()
     check_effect: CheckEffect | None = None
     default_ttl_s: int = 0
+    api_url: str = ""
 
     async def authorize(
         self,

@@ -22,8 +22,7 @@ POLICY_NAME_BYTES_MAX = 128
 def names_policy(name: str) -> bool:
     """Return whether a policy name is valid. A token with an invalid name would fail the lookup on every request."""
     return (
-        name not in ("", ".", "..")
-        and "/" not in name
+        {"", ".", ".."}.isdisjoint(name.split("/"))
         and name.isprintable()
         and len(name.encode()) <= POLICY_NAME_BYTES_MAX
     )
@@ -87,8 +86,8 @@ class Policies(Texts):
         names = {text.strip().lower() for text in super().read(value, name)} - {""}
         if not all(map(names_policy, names)):
             raise InvalidArgument(
-                f"{name} must be policy names of up to {POLICY_NAME_BYTES_MAX} bytes of printable characters"
-                ' without "/"',
+                f"{name} must be policy names of up to {POLICY_NAME_BYTES_MAX} bytes of printable characters,"
+                ' with "/" only between other characters',
                 field=name,
             )
         return tuple(sorted(names))

@@ -247,8 +247,12 @@ class Acl:
         """Return whether a non-deny rule can match a path at or below a prefix that ends in "/"."""
         return any(
             Capability.DENY not in granted.capabilities and overlaps(pattern, prefix)
-            for pattern, granted in _by_pattern(pair for part in self._parts for pair in part.granted.items()).items()
+            for pattern, granted in self.merged_rules().items()
         )
+
+    def merged_rules(self) -> dict[str, MergedRules]:
+        """Return the merged rules of all policies, by pattern."""
+        return _by_pattern(pair for part in self._parts for pair in part.granted.items())
 
     def _matching(self, path: str, operation: Operation) -> tuple[MergedRules, ...]:
         """Return all matching patterns, the deciding one first. For a list, `a/` also matches as `a`."""

@@ -34,7 +34,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, with_effects
-from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import evaluate
@@ -74,7 +74,7 @@ _BUILT_IN = (DEFAULT_POLICY, ROOT_POLICY, WRAPPING_POLICY)
 _LEGACY_EFFECTS = (
     Effect("policy.list", "list /sys/policies/acl", (Via("list "), Via("read "))),
     *(
-        Effect(f"policy.{verb}", f"{operation} /sys/policies/acl/{{name}}", (Via(f"{operation} {{name}}"),))
+        Effect(f"policy.{verb}", f"{operation} /sys/policies/acl/{{name...}}", (Via(f"{operation} {{name...}}"),))
         for operation, verb in (("read", "read"), ("update", "write"), ("delete", "delete"))
     ),
 )
@@ -105,7 +105,7 @@ class _Policies:
 
     type = "policy"
     help = "ACL policies, which define what tokens may do."
-    sole_routes = ("", "{name}")
+    sole_routes = ("", "{name...}")
 
     def __init__(self, policies: StoredPolicies, effects: Sequence[Effect] = ()) -> None:
         self._policies = policies
@@ -117,7 +117,7 @@ class _Policies:
         paths = (
             PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the ACL policies."),
             PathSpec(
-                "{name}",
+                "{name...}",
                 {
                     Operation.READ: OperationSpec(_read, "Read a policy."),
                     Operation.UPDATE: writing,
@@ -148,6 +148,8 @@ class _Policies:
         ignored = sorted({word for rule in rules for word in rule.ignored})
         if ignored:  # older nodes cannot parse the policy
             (await view.feature_level()).require(FeatureLevel.V0_3, f"a policy with {', '.join(ignored)}")
+        if "/" in name:  # older nodes can neither list nor delete the policy
+            (await view.feature_level()).require(FeatureLevel.V0_3, 'a policy name with "/"')
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
@@ -157,7 +159,7 @@ class _Policies:
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report rules that can never match or that deny less than they appear to."""
         accessors = await _mount_accessors(view)
-        for name in await all_names(view, POLICY_FOLDER):
+        for name in await _stored_names(view):
             rules = await self._policies.parse(policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}")) or "")
             for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
                 yield Finding(name, problem, "correct or remove the rule", invalid=True)
@@ -171,9 +173,12 @@ async def _mount_accessors(view: StorageView) -> set[str]:
     return {mount.accessor for mount in mounts.values()}
 
 
+async def _stored_names(view: StorageView) -> list[str]:
+    return [name async for name in scan_tree(view, POLICY_FOLDER, alphabetical=True)]
+
+
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
-    stored = await all_names(view, POLICY_FOLDER)
-    names = sorted({*stored, DEFAULT_POLICY, ROOT_POLICY})
+    names = sorted({*await _stored_names(view), DEFAULT_POLICY, ROOT_POLICY})
     return Response(data={"keys": names, "policies": names})
 
 

@@ -85,6 +85,9 @@ path "sys/internal/help/*" {
 path "sys/internal/specs/openapi" {
   capabilities = ["read"]
 }
+path "sys/internal/ui/resultant-acl" {
+  capabilities = ["read"]
+}
 path "sys/internal/ui/mounts" {
   capabilities = ["read"]
 }
@@ -278,7 +281,8 @@ def policy_name(name: str) -> str:
         raise InvalidArgument("a policy name must be lowercase, without leading or trailing spaces", field="name")
     if not names_policy(name):
         raise InvalidArgument(
-            f'a policy name must be 1 to {POLICY_NAME_BYTES_MAX} bytes of printable characters without "/"',
+            f"a policy name must be 1 to {POLICY_NAME_BYTES_MAX} bytes of printable characters,"
+            ' with "/" only between other characters',
             field="name",
         )
     return name

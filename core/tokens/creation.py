@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.mounts.built_in import with_token_tuning
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -89,6 +90,8 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
             raise PermissionDenied("creating a token in another namespace requires the sudo capability on this path")
         stripped = msgspec.structs.replace(parent.entry, policies=(), entity_id="")  # entities belong to one namespace
         orphan, parent = True, dataclasses.replace(parent, entry=stripped)
+    assert isinstance(tree, Transaction)
+    ctx = await with_token_tuning(ctx, tree.view(ctx.scope.shared()))
     entry, warnings = _entry(ctx, parent, role, name, orphan=orphan)
     if not entry.orphan and await store.depth(view, entry) >= store.DEPTH_MAX:
         raise FailedPrecondition(

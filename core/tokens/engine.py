@@ -10,6 +10,7 @@ import msgspec
 
 from holdfast.core.identity import identity_prefix, refresh_groups
 from holdfast.core.logins.token_issue import bounds
+from holdfast.core.mounts.built_in import with_token_tuning
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.plugin import (
@@ -61,13 +62,16 @@ async def apply_auth_method_limits(
     """Return a token entry with the limits that currently apply to its renewal.
 
     A login token gets the limits of its auth method, and its entity's external groups are refreshed; it is unchanged if
-    the method has no renewal hook. Other tokens get the system's limit. All reads become preconditions of the renewal.
+    the method has no renewal hook. Other tokens get the token auth method's limit. All reads become preconditions.
 
     As in Vault, raises FailedPrecondition if the method no longer accepts the holder or now grants different policies.
     """
     current, system_s = await _current_login(ctx, tree, scope, entry, methods), ctx.longest_ttl_s
     if current is None:
-        return entry if entry.mount else msgspec.structs.replace(entry, max_ttl_s=system_s)
+        if entry.mount:
+            return entry
+        tuned = await with_token_tuning(ctx, tree.view(scope.shared()))
+        return msgspec.structs.replace(entry, max_ttl_s=tuned.longest_ttl_s)
     login, mount = current
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
     if tuple(sorted({*login.policies, *default})) != entry.policies:
@@ -295,7 +299,10 @@ async def lookup_self(ctx: HandlerContext, tree: StorageView) -> Response:
     if is_batch(ctx):
         return _to_response(ctx, ctx.caller.token, ctx.caller.entity_id, ctx.caller.identity_policies)
     known = await _calling_token(ctx, token_scope.caller_store(ctx, tree))
-    return _to_response(ctx, known.entry, ctx.caller.entity_id, ctx.caller.identity_policies)
+    entry = known.entry
+    if entry.num_uses and ctx.vault_api:  # Vault counts this request first, and reports the last use as -1
+        entry = msgspec.structs.replace(entry, num_uses=entry.num_uses - 1 or -1)
+    return _to_response(ctx, entry, ctx.caller.entity_id, ctx.caller.identity_policies)
 
 
 async def _lookup_accessor(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -397,6 +404,7 @@ def _to_response(ctx: HandlerContext, entry: TokenEntry, entity_id: str, identit
             "identity_policies": list(identity_policies) or None,
             "issue_time": rfc3339(entry.created),
             "last_renewal": None if entry.renewed is None else rfc3339(entry.renewed),
+            "last_renewal_time": None if entry.renewed is None else int(entry.renewed.timestamp()),
             "meta": entry.metadata or None,
             "num_uses": entry.num_uses,
             "orphan": entry.orphan,

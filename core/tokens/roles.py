@@ -169,6 +169,8 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     fields: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(role))
     del fields["format"]
     older = {older: fields[name] for name, older in _DEPRECATED_NAMES.items()}
+    if ctx.vault_api:
+        fields |= {"token_type": role.token_type or "default-service", "allowed_entity_aliases": [], "path_suffix": ""}
     return Response(data={"name": ctx.fields["role"], **fields, **older})
 
 

@@ -30,7 +30,8 @@ def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: b
     if cas is None:
         if required or (secret is not None and secret.cas_required):
             raise InvalidArgument(
-                "this secret or its mount requires check-and-set: send options.cas with the current version",
+                "check-and-set parameter required for this call: this secret or its mount requires check-and-set,"
+                " so send options.cas with the current version",
                 field="options.cas",
             )
     elif cas != (0 if secret is None else secret.current):

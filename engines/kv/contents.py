@@ -80,7 +80,7 @@ async def content_from_request(ctx: HandlerContext) -> Content:
     data = ctx.data
     parameters = [name for name in ("data", "text", "binary") if data[name] is not None]
     if not parameters:
-        raise InvalidArgument('the request has no data: send the secret as the object "data"', field="data")
+        raise InvalidArgument('no data provided: send the secret as the object "data"', field="data")
     if len(parameters) > 1:
         raise InvalidArgument(f"the request has {' and '.join(parameters)}: send only one of them", field=parameters[1])
     if parameters == ["data"]:

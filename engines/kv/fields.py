@@ -222,7 +222,7 @@ def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
     """Return the `data` object of a patch request. It is required, but may be empty."""
     value = data["data"]
     if value is None:
-        raise InvalidArgument('the request has no data: send the secret as the object "data"', field="data")
+        raise InvalidArgument('no data provided: send the secret as the object "data"', field="data")
     assert isinstance(value, dict)
     return value
 

@@ -25,12 +25,18 @@ def version_text(version: str) -> str:
 
 _VERSIONED = frozenset(("sys/seal-status", "sys/unseal", "sys/health"))
 
+_CONSTANT_FIELDS: Mapping[str, Mapping[str, Any]] = {
+    "sys/health": {"enterprise": False},
+    "sys/generate-root/attempt": {"otp": ""},
+}
+"""Fields of Vault's responses that are added where Holdfast has no value for them, by path."""
+
 
 def adapt_fields(path: str, data: dict[str, Any]) -> dict[str, Any]:
     """Adapt the fields of a response that Vault's clients depend on."""
     if path in _VERSIONED and isinstance(data.get("version"), str):
-        return {**data, "version": version_text(data["version"])}
-    return data
+        data = {**data, "version": version_text(data["version"])}
+    return {**_CONSTANT_FIELDS[path], **data} if path in _CONSTANT_FIELDS else data
 
 
 _LOOKUPS = ("auth/token/lookup-self", "auth/token/lookup")
@@ -45,6 +51,8 @@ def with_token(path: str, response: Response, request: Mapping[str, Any], own: s
     token = request.get("token") or own
     if path.endswith(_LOOKUPS) and response.data is not None:
         return msgspec.structs.replace(response, data={"id": token, **response.data})
+    if path.endswith("auth/token/lookup-accessor") and response.data is not None:
+        return msgspec.structs.replace(response, data={"id": "", **response.data})
     if path.endswith(_RENEWALS) and response.auth is not None:
         return msgspec.structs.replace(response, auth={**response.auth, "client_token": token})
     return response
@@ -71,11 +79,9 @@ _UNSUPPORTED: Mapping[str, str] = {
     "sys/generate-recovery-token": "Holdfast has no recovery mode: see `holdfastd recover`",
     "sys/internal/counters": "Holdfast does not count clients: see sys/metrics",
     "sys/internal/inspect": "Holdfast has no equivalent",
-    "sys/internal/ui/resultant-acl": "use sys/capabilities-self or sys/why-denied",
     "sys/license": "Holdfast needs no licence",
     "sys/managed-keys": "Holdfast has no managed keys",
     "sys/mfa/method": "configure MFA methods at identity/mfa/method, including those for policies",
-    "sys/monitor": "logs are not streamed to clients: read the node's log, and set its level at sys/loggers",
     "sys/plugins/pins": "plug-ins are listed in each node's configuration, and run as installed there",
     "sys/plugins/reload": "plug-ins are loaded at startup: do a rolling restart",
     "sys/plugins/runtimes": "plug-ins run in the node: there are no runtimes",

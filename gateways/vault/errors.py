@@ -46,6 +46,7 @@ class _Case(NamedTuple):
     phrase: Vault's message, formatted with the groups of `path`.
     status: overrides the status of the class.
     writes: True for writes only, False for reads only, None for both.
+    field: must equal the parameter that the error names, if given.
     """
 
     error: type[HoldfastError]
@@ -53,12 +54,19 @@ class _Case(NamedTuple):
     phrase: str
     status: int | None = None
     writes: bool | None = None
+    field: str = ""
 
 
 def _case(
-    error: type[HoldfastError], path: str, phrase: str, status: int | None = None, *, writes: bool | None = None
+    error: type[HoldfastError],
+    path: str,
+    phrase: str,
+    status: int | None = None,
+    *,
+    writes: bool | None = None,
+    field: str = "",
 ) -> _Case:
-    return _Case(error, re.compile(path), phrase, status, writes)
+    return _Case(error, re.compile(path), phrase, status, writes, field)
 
 
 _NOT_WRAPPED = "wrapping token is not valid or does not exist"
@@ -73,6 +81,11 @@ _CASES: Sequence[_Case] = (
     _case(NotFound, _TUNED, 'tune of path "{0}/" failed: no mount entry found', 400),
     _case(NotFound, "sys/mounts/(.+)", "No secret engine mount at {0}/", 400, writes=False),
     _case(NotFound, "sys/auth/(.+)", "No auth engine at {0}/", 400, writes=False),
+    _case(InvalidArgument, "sys/(?:mounts|auth)/(?!.*/tune$).+", "plugin not found in the catalog", field="type"),
+    _case(InvalidArgument, "sys/polic(?:y|ies/acl)/default", "cannot delete default policy", field="name"),
+    _case(InvalidArgument, "sys/polic(?:y|ies/acl)/root", 'cannot update "root" policy', writes=True, field="name"),
+    _case(InvalidArgument, "sys/polic(?:y|ies/acl)/.+", "failed to parse policy", field="policy"),
+    _case(NotFound, "sys/audit-hash/(.+)", 'unknown audit backend "{0}/"', 400),
     _case(NotFound, "sys/remount", "no matching mount", 400),
     _case(NotFound, "sys/capabilities", "invalid token", 400),
     _case(NotFound, "sys/capabilities-accessor", "invalid accessor", 400),
@@ -92,7 +105,7 @@ _WHOLE_MESSAGES = frozenset({"lease not found"})
 
 _NO_OP_SUCCESSES: Mapping[type[HoldfastError], re.Pattern[str]] = {
     NotFound: re.compile("P[A-Z]+ auth/(?:token/revoke(?:-accessor)?|.+/secret-id/lookup)|DELETE sys/audit/.+"),
-    FailedPrecondition: re.compile("DELETE sys/generate-root/attempt"),
+    FailedPrecondition: re.compile("DELETE sys/generate-root(?:-token)?/attempt"),
 }
 """The methods and paths for which Vault reports success when there is nothing to do, by Holdfast's error class."""
 
@@ -153,6 +166,8 @@ def _find_vault_phrase(error: HoldfastError, path: str, *, writes: bool) -> tupl
         return "unsupported path" if routed else f'no handler for route "{path}". route entry not found.', None
     for case in _CASES:
         if not isinstance(error, case.error) or case.writes not in (None, writes):
+            continue
+        if case.field and case.field != getattr(error, "field", ""):
             continue
         if match := case.path.fullmatch(path):
             return case.phrase.format(*match.groups()), case.status

@@ -121,7 +121,7 @@ class CoreNode:
     async def bootstrap(self) -> Self:
         """Initialise the cluster; `token` is then the root token."""
         txn = Transaction(self.consensus, self.barrier)
-        self.token = await self.core.bootstrap(txn)
+        self.token = await self.core.bootstrap(txn, replaceable=False)
         await self.consensus.propose(txn.batch(), timeout_s=1)
         self.consensus.proposed.clear()
         return self

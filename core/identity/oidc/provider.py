@@ -190,7 +190,7 @@ class ProviderPaths:
         access, now = batch.seal(entry, ctx.scope), int(ctx.now.timestamp())
         payload = {
             **await _claims(store, code.scopes, subject, ctx.now),
-            "iss": await issuer_of(store, ctx.scope, provider.issuer, f"/provider/{code.provider}"),
+            "iss": await issuer_of(store, ctx, provider.issuer, f"/provider/{code.provider}"),
             "sub": code.entity_id,
             "aud": client.id,
             "iat": now,
@@ -397,7 +397,7 @@ async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
     provider = await store.provider(name)
     if provider is None:
         raise NotFound("no such provider: see identity/oidc/provider")
-    issuer = await issuer_of(store, ctx.scope, provider.issuer, f"/provider/{name}")
+    issuer = await issuer_of(store, ctx, provider.issuer, f"/provider/{name}")
     base = issuer.partition("/v1/")[0]
     return as_json(
         {

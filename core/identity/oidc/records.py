@@ -39,11 +39,15 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A private key in PKCS #8 DER. id: its `kid`. until: when a retired key stops being published."""
+    """A private key in PKCS #8 DER. id: its `kid`. until: when a retired key stops being published.
+
+    algorithm: set for a retired key whose named key now has another algorithm.
+    """
 
     id: str
     private: bytes
     until: datetime | None = None
+    algorithm: str = ""
 
     def __repr__(self) -> str:
         return f"<SigningKey {self.id}>"

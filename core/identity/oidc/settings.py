@@ -28,6 +28,7 @@ from holdfast.core.identity.oidc.records import (
 )
 from holdfast.core.plugin import (
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -261,10 +262,12 @@ async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
     before = await store.key(name)
     if before is None:
         key = await _new_key(ctx, **changes)
-    elif changes.get("algorithm", before.algorithm) != before.algorithm:
-        raise InvalidArgument("the algorithm of a key cannot be changed: create a new key", field="algorithm")
     else:
+        algorithm = changes.pop("algorithm", before.algorithm)
         key = msgspec.structs.replace(before, **changes)
+        if algorithm != before.algorithm:  # older nodes would publish the retired keys under the new algorithm
+            (await store.view.feature_level()).require(FeatureLevel.V0_3, "changing the algorithm of a key")
+            key = await signing.change_algorithm(key, algorithm, ctx.compute, ctx.random_bytes, ctx.now)
     store.put(f"key/{name}", key)
 
 
@@ -414,7 +417,7 @@ async def _show_provider(ctx: HandlerContext, store: Store, name: str) -> dict[s
     provider = await store.provider(name)
     if provider is None:
         return None
-    base = provider.issuer or (await store.config()).issuer
+    base = provider.issuer or (await store.config()).issuer or ctx.api_url
     return {
         "issuer": f"{base}/v1/{ctx.scope.path}identity/oidc/provider/{name}" if base else "",
         "allowed_client_ids": list(provider.allowed),

@@ -53,6 +53,17 @@ async def rotate(
     return msgspec.structs.replace(key, present=key.next, next=following, past=(*valid(key, now), last), rotated=now)
 
 
+async def change_algorithm(
+    key: Key, algorithm: str, compute: Compute, random_bytes: Callable[[int], bytes], now: datetime
+) -> Key:
+    """Return the key with new key pairs for another algorithm. Tokens that were already signed stay verifiable."""
+    settings = {name: getattr(key, name) for name in ("rotation_s", "verification_s", "allowed")}
+    changed = await create_key(compute, random_bytes, now, algorithm=algorithm, **settings)
+    last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=key.verification_s))
+    past = (msgspec.structs.replace(old, algorithm=old.algorithm or key.algorithm) for old in (*valid(key, now), last))
+    return msgspec.structs.replace(changed, past=tuple(past))
+
+
 def valid(key: Key, now: datetime) -> tuple[SigningKey, ...]:
     """Return the retired keys that are still published."""
     return tuple(signing_key for signing_key in key.past if signing_key.until is not None and signing_key.until > now)
@@ -71,10 +82,11 @@ def to_jwks(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
     for key in keys:
         for signing_key in (key.present, key.next, *valid(key, now)):
             public = load(signing_key.private).public_key()
-            codec: Any = algorithms[key.algorithm]
+            algorithm = signing_key.algorithm or key.algorithm
+            codec: Any = algorithms[algorithm]
             jwk = codec.to_jwk(public, as_dict=True)
             jwk.pop("key_ops", None)
-            jwks.append({**jwk, "kid": signing_key.id, "use": "sig", "alg": key.algorithm})
+            jwks.append({**jwk, "kid": signing_key.id, "use": "sig", "alg": algorithm})
     return {"keys": jwks}
 
 
@@ -91,7 +103,8 @@ def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dic
             options: Any = {"verify_aud": "audience" in wanted, "verify_exp": False, "verify_iat": False}
             try:
                 public = load(signing_key.private).public_key()
-                claims: dict[str, Any] = jwt.decode(token, public, [key.algorithm], options=options, **wanted)
+                algorithm = signing_key.algorithm or key.algorithm
+                claims: dict[str, Any] = jwt.decode(token, public, [algorithm], options=options, **wanted)
             except jwt.InvalidTokenError:
                 return None
             return claims if claims.get("exp", 0) > now.timestamp() else None

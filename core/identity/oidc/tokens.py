@@ -9,7 +9,6 @@ from holdfast.common import json_codec
 from holdfast.core.identity.context import directory
 from holdfast.core.identity.oidc import claims, signing
 from holdfast.core.identity.oidc.records import EVERY, Key, Role, Store
-from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -66,19 +65,19 @@ def as_json(body: Mapping[str, Any], status: int = 200) -> Response:
     return Response(raw=RawBody(content_type="application/json", body=encoded, status=status))
 
 
-async def issuer_of(store: Store, scope: Scope, own: str = "", below: str = "") -> str:
-    """Return the issuer URL. Raises FailedPrecondition if no base URL is set.
+async def issuer_of(store: Store, ctx: HandlerContext, own: str = "", below: str = "") -> str:
+    """Return the issuer URL. Its base defaults to this node's API address, as in Vault.
 
     own: an OIDC provider's own base URL, which overrides the issuer in the namespace's configuration.
     below: the path to append after `identity/oidc`, such as "/provider/<name>".
     """
-    base = own or (await store.config()).issuer
+    base = own or (await store.config()).issuer or ctx.api_url
     if not base:
         raise FailedPrecondition(
             "no issuer is configured: write the address at which clients reach this cluster as issuer to"
             " identity/oidc/config, such as https://vault.example:8200"
         )
-    return f"{base}/v1/{scope.path}identity/oidc{below}"
+    return f"{base}/v1/{ctx.scope.path}identity/oidc{below}"
 
 
 async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
@@ -95,7 +94,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     assert isinstance(subject, Subject)
     payload = {
         **claims.of(role.template, subject, ctx.now),
-        "iss": await issuer_of(store, ctx.scope),
+        "iss": await issuer_of(store, ctx),
         "sub": ctx.caller.entity_id,
         "aud": role.client_id,
         "iat": now,
@@ -114,7 +113,7 @@ async def _role_keys(store: Store) -> list[Key]:
 
 async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
     store, client_id = Store(view), ctx.data["client_id"]
-    expected = {"issuer": await issuer_of(store, ctx.scope), **({"audience": client_id} if client_id else {})}
+    expected = {"issuer": await issuer_of(store, ctx), **({"audience": client_id} if client_id else {})}
     payload = signing.verify(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
     entity = None if payload is None else await directory(view).moved(str(payload.get("sub")))
     if entity is None or entity.disabled:
@@ -123,7 +122,7 @@ async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
-    issuer = await issuer_of(Store(view), ctx.scope)
+    issuer = await issuer_of(Store(view), ctx)
     return as_json(
         {
             "issuer": issuer,

@@ -11,6 +11,8 @@ from typing import Any
 
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.background.throttle import throttle
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mark_used, mount_table
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Conflict, NotFound
 from holdfast.server.replication.unsent.catalog import Catalog
@@ -148,6 +150,12 @@ class UnsentChanges:
         applied: list[dict[str, Any]] = []
         skipped: list[dict[str, Any]] = []
         handled = 0
+        for path, mount in (await mount_table(txn, ROOT)).mounts.items():
+            if mount.unused:  # re-applied secrets bypass the write path, which would clear the flag
+                await mark_used(txn, ROOT, path)
+                if not await self._commit(txn.batch()):
+                    return 0
+                txn = self._begin()
         for change in changes:
             await throttle(handled + 1)
             plan = await change.plan(txn)

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
+import msgspec
+
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, stored_namespaces
@@ -19,8 +21,15 @@ _BEING_REMOVED = "the primary is still removing its data: retry later"
 
 
 def find_mount(table: MountTable, uuid: str) -> tuple[str, Mount] | None:
-    """Find a mount in a mount table, and return it with its path."""
-    return next(((path, mount) for path, mount in table.mounts.items() if mount.uuid == uuid), None)
+    """Find a mount in a mount table, and return it with its path. Its `unused` flag, which is no setting, is clear."""
+    return next(
+        (
+            (path, msgspec.structs.replace(mount, unused=False))
+            for path, mount in table.mounts.items()
+            if mount.uuid == uuid
+        ),
+        None,
+    )
 
 
 async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: str, txn: Transaction) -> Plan | None:

@@ -301,7 +301,6 @@ async def test_discovery_names_where_everything_is() -> None:
         ("client/x", {"redirect_uris": "javascript:alert(1)"}, "absolute URLs"),
         ("client/x", {"assignments": "none"}, "no such assignment"),
         ("client/x", {"key": "none"}, "no such signing key"),
-        ("key/fast", {"algorithm": "RS256"}, "cannot be changed"),
         ("config", {"issuer": "vault.example"}, "issuer must consist"),
         ("provider/x", {"scopes_supported": "none"}, "no such scope"),
     ],
@@ -345,3 +344,13 @@ def test_claims_are_facts_with_their_own_quotes() -> None:
         "until": {{time.now.plus.1h}}, "since": {{time.now.minus.30s}}}"""
     found = claims.of(template, subject, datetime.fromtimestamp(1000, UTC))
     assert found == {"name": 'A"da', "all": ["x", ["g"]], "alias": "v", "none": "", "until": 4600, "since": 970}
+
+
+async def test_tokens_stay_verifiable_when_their_key_changes_its_algorithm() -> None:
+    shop = await with_shop()
+    before = (await shop.redeem((await shop.authorize())["code"]))["id_token"]
+    await shop.ask("update", "key/fast", {"algorithm": "ES384"})
+    after = (await shop.redeem((await shop.authorize())["code"]))["id_token"]
+    assert jwt.get_unverified_header(after)["alg"] == "ES384"
+    assert (await shop.read(before, shop.client["client_id"]))["sub"] == shop.entity
+    assert (await shop.keys())[jwt.get_unverified_header(after)["kid"]].algorithm_name == "ES384"
