@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
+from support.differential import Servers, start_servers
 from support.fork_server import ForkServer, patient
 from support.running import Running, as_new, running_cluster, with_leases
 
@@ -33,6 +34,13 @@ def _forked_nodes() -> Iterator[None]:
         patch.setattr("holdfast.client.local_node._spawn", server.spawn)
         patch.setattr("holdfast.client.local._run_daemon", server.run)
         yield
+
+
+@pytest.fixture(scope="package")
+def servers() -> Iterator[Servers]:
+    """The servers that the differential tests share. They must stop before the fork server does."""
+    with start_servers() as started:
+        yield started
 
 
 @pytest.fixture(scope="package")

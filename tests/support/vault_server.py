@@ -42,6 +42,8 @@ def vault_server() -> Iterator[VaultServer]:
         environment = {"HOME": home, "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         # Without credentials, the cloud SDKs in Vault would ask the machine's metadata service for some.
         environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": f"{LOOPBACK}:{port}"}
+        # Any other request to a remote host fails at this proxy address. Go sends loopback requests directly.
+        environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={LOOPBACK}:{port}", "-dev-no-store-token"]
         process = subprocess.Popen(
             [vault_command(), "server", *flags],

@@ -2,12 +2,48 @@
 
 from support.differential import Servers
 
+ROLE = "auth/approle/role/web"
+
+ACCEPTED = {
+    "local_secret_ids": ["", "0", "f", "F", "FALSE", 0],
+    "token_no_default_policy": ["1", "", "t", "0", "True", "f", 1, 0],
+    "token_ttl": ["90", "", "1.5h", 0, "2d", 60],
+    "token_num_uses": ["3", "", 4],
+    "token_policies": ["a, b", "", ["a", 7], [], 7, {}],
+}
+REJECTED = {"token_no_default_policy": ["yes", 2, []], "token_ttl": ["soon", -1, True], "token_num_uses": ["x", 1.5]}
+
 
 def test_general(servers: Servers) -> None:
     with servers.compare("general") as api:
         api.get("absent/path", error="no handler for route")
         api.get("sys/mounts", token="", error="permission denied")
         api.get("sys/mounts", token="wrong", error="permission denied")
+        api.reject("sys/policies/acl/empty", policy="")
+        api.reject("sys/generate-root/update", key="a", nonce="b")
+
         api.post("sys/auth/approle", type="approle")
-        api.post("auth/approle/role/web", token_ttl="1h")
-        api.get("auth/approle/role/web/token-bound-cidrs")
+        for name, values in ACCEPTED.items():
+            for value in values:
+                api.configure(ROLE, **{name: value})
+                if name == "local_secret_ids":  # Vault accepts it only for a new role
+                    api.delete(ROLE)
+        for name, values in REJECTED.items():
+            for value in values:
+                api.reject(ROLE, **{name: value})
+        api.get(f"{ROLE}/token-bound-cidrs")
+        api.configure(f"{ROLE}/role-id", role_id=12345)
+
+        entity = "identity/entity/name/ada"
+        for metadata in ([{"a": "b"}, {"c": "d"}], {"number": 7, "flag": True}, ["a=b"]):
+            api.configure(entity, metadata=metadata)
+            api.delete(entity)
+        api.get("sys/mounts/cubbyhole")
+        api.post("sys/mounts/kv", type="kv", options=[{"version": 1}])
+        api.get("sys/mounts/kv/tune")
+
+        api.post("sys/mounts/pki", type="pki")
+        api.get("pki/issuer/default", error="")
+        api.post("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="")
+        api.post("pki/roles/web", allow_any_name="1", key_type="ec", ttl="1h", max_ttl="")
+        api.post("pki/issue/web", common_name="web.example.test", ttl="")

@@ -14,6 +14,7 @@ EMPTY_FOR_NULL = "empty for null"
 OTHER_ERROR_FOR_500 = "error status for 500"
 """The pseudo-field of every difference in which Vault fails with status 500 and Holdfast with another error status."""
 
+_NO_ROUTE = re.compile("unsupported path|no handler for route")
 _TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
 _UNIX_TIME_MIN = 1_700_000_000
 _COUNTDOWN = re.compile(r"(.+\.)?(ttl|lease_duration|expires_in)")
@@ -37,7 +38,7 @@ class Difference:
 def compare_responses(holdfast: Response, vault: Response, control: Response, phrase: str = "") -> list[Difference]:
     """Return the differences. Of an error response, only the status and the given phrase are compared."""
     if holdfast.status != vault.status:
-        is_error = holdfast.status >= 400 and holdfast.status != 405 and "unsupported path" not in message_of(holdfast)
+        is_error = holdfast.status >= 400 and holdfast.status != 405 and not _NO_ROUTE.match(message_of(holdfast))
         return [
             Difference(
                 OTHER_ERROR_FOR_500 if vault.status == 500 and is_error else "status",

@@ -10,14 +10,14 @@ from support.differential.session import Result, Session
 
 
 class _Captured(Exception):
-    """Stops an hvac method at its request. The arguments are the HTTP method, the path and the body."""
+    """Stops an hvac method at its request. The arguments are the method, path, body and headers."""
 
 
 class _CapturingAdapter(RawAdapter):  # type: ignore[misc]
     def request(self, method: str, url: str, **options: Any) -> NoReturn:
         query = f"?{urlencode(options['params'])}" if options.get("params") else ""
         path = unquote(url).lstrip("/").removeprefix("v1/")  # hvac quotes placeholders
-        raise _Captured(method.upper(), path + query, options.get("json"))
+        raise _Captured(method.upper(), path + query, options.get("json"), options.get("headers"))
 
 
 class HvacCalls:
@@ -33,7 +33,8 @@ class HvacCalls:
         try:
             getattr(self._api, method)(*args, **kwargs)
         except _Captured as request:
-            return self._session.request(*request.args, error=error)
+            verb, path, body, headers = request.args
+            return self._session.request(verb, path, body, headers=headers, error=error)
         raise AssertionError(f"{method} sent no request")
 
 

@@ -30,9 +30,10 @@ class Servers:
     all: Sequence[Server]
 
     @contextlib.contextmanager
-    def compare(self, area: str) -> Iterator[Session]:
+    def compare(self, area: str, *related: str) -> Iterator[Session]:
         """Yield a session, then fail unless its differences are exactly those listed for the area.
 
+        related: other areas whose listed differences are accepted too.
         Afterwards the mounts, policies, entities and groups are removed, so stop a backend only after this ends.
         """
         session = Session(self.all)
@@ -41,7 +42,7 @@ class Servers:
         finally:
             for server in self.all:
                 _reset(server)
-        inherited = [] if area == GENERAL else load_known(GENERAL)
+        inherited = [entry for other in {GENERAL, *related} - {area} for entry in load_known(other)]
         if problems := [*session.mistakes, *find_problems(session.observed, load_known(area), inherited)]:
             pytest.fail("\n".join(problems), pytrace=False)
 

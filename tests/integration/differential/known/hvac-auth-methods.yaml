@@ -1,0 +1,20 @@
+- requests: [GET auth/token/lookup-self]
+  fields: [data.id, data.display_name, data.path]
+  difference: These values describe the root token of the server that responds.
+  reason: The tests use a development server's root token for Vault.
+- requests: [POST auth/token/tidy]
+  fields: [status]
+  difference: Tidying returns its result with status 200 instead of 202.
+  reason: It runs within the request.
+- requests: [POST auth/kubernetes/login, POST auth/aws/login]
+  fields: [status]
+  difference: A login whose provider cannot be reached returns 503.
+  reason: The credentials were not rejected, so the client should retry.
+- requests: [POST auth/gcp/role/*/labels, POST auth/gcp/role/*/service-accounts, GET auth/gcp/role/*]
+  fields: [status, data.bound_labels.*, data.bound_service_accounts]
+  difference: Single labels and service accounts cannot be added to a `gcp` role or removed from it.
+  reason: Not implemented. Write the role's whole list instead.
+- requests: ["* auth/aws/*-whitelist*", "* auth/aws/*-blacklist*"]
+  fields: [status]
+  difference: The deprecated `whitelist` and `blacklist` paths of the `aws` method, and its tidy paths, return 404.
+  reason: Not implemented. Use `identity-accesslist` and `roletag-denylist`.
