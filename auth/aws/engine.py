@@ -7,6 +7,7 @@ instances/<id>                                  the identity access list (`insta
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 
@@ -59,6 +60,28 @@ _TAG = ":role_tag"
 """The key under which a login stores the instance's role tag (in `Login.known`), for checks at token renewal."""
 
 
+def _deprecated(route: str) -> str:
+    """Return a route with the former name of its list, which hvac still uses."""
+    return route.replace("accesslist", "whitelist").replace("denylist", "blacklist")
+
+
+_EFFECTS = (
+    Effect("role.list", "list role", vault_routes("list roles", "read roles")),
+    *(
+        Effect(name, route, vault_routes(_deprecated(route)))
+        for name, route in (
+            ("instance.list", "list identity-accesslist"),
+            ("instance.read", "read identity-accesslist/{instance_id}"),
+            ("instance.delete", "delete identity-accesslist/{instance_id}"),
+            ("denied_tag.list", "list roletag-denylist"),
+            ("denied_tag.read", "read roletag-denylist/{role_tag...}"),
+            ("denied_tag.write", "update roletag-denylist/{role_tag...}"),
+            ("denied_tag.delete", "delete roletag-denylist/{role_tag...}"),
+        )
+    ),
+)
+
+
 class AwsMethod:
     """The `aws` auth method."""
 
@@ -79,21 +102,18 @@ class AwsMethod:
         "config/identity",
         "config/sts",
         "config/sts/{name}",
-        "identity-accesslist",
-        "identity-accesslist/{instance_id}",
         "role",
         "role/{role}",
         "role/{role}/tag",
-        "roletag-denylist",
-        "roletag-denylist/{role_tag...}",
     )
 
     def paths(self) -> Sequence[PathSpec]:
+        lists = (*instances.paths(), *role_tags.paths(_ROLES))
         paths = (
             *configuration.paths(),
             *_ROLES.paths(),
-            *instances.paths(),
-            *role_tags.paths(_ROLES),
+            *lists,
+            *(dataclasses.replace(spec, pattern=_deprecated(spec.pattern)) for spec in lists),
             PathSpec(
                 "role/{role}/tag",
                 {Operation.UPDATE: OperationSpec(_make_tag, "Create a role tag.", role_tags.MEMBERS)},
@@ -105,7 +125,7 @@ class AwsMethod:
                 _REFUSED, _login, _LOGIN, "Log in with a signed STS request or an EC2 instance identity document."
             ),
         )
-        return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
+        return with_effects(paths, _EFFECTS)
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView

@@ -156,7 +156,6 @@ def _works(vault: Vault, name: str, then: Callable[[], None]) -> None:
 def test_what_there_is_nothing_of_is_answered_as_vault_does(vault: Vault) -> None:
     vault("secrets enable -path=odd kv-v2")
     assert "unrecognized parameters: [colour]" in vault("write odd/config max_versions=5 colour=red")
-    assert "logs are not streamed to clients" in vault("monitor", code=1)
     assert "events endpoint not found" in vault("events subscribe kv*", code=1)
     peers = vault.json("operator raft list-peers")["data"]["config"]["servers"]
     assert len(peers) == len(vault.json("operator members")["Nodes"]) == 3

@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
+from unittest import mock
 
 import grpc
 from google.rpc import error_details_pb2, status_pb2
@@ -208,7 +209,10 @@ class FrontEndNode:
             *LeadershipPaths(consensus, folder=Path(), runtime=runtime).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
             *ObservingPaths(
-                nobody, self.metrics, runtime, lambda: asyncio.sleep(0, self.interceptor.describe_calls())
+                mock.Mock(node_id="node"),
+                self.metrics,
+                runtime,
+                lambda: asyncio.sleep(0, self.interceptor.describe_calls()),
             ).mounts(),
         ]
 

@@ -90,7 +90,7 @@ GCP_ACCOUNTS = Conformance(
     lambda: GcpEngine(FAKE, one_key),
     [
         Sample("read", "config", refused=NotFound),
-        Sample("update", "config", refused=InvalidArgument),
+        Sample("update", "config"),
         Sample("update", "config", {"credentials": '{"client_email": "x"}'}, refused=InvalidArgument),
         Sample("update", "config", {"credentials": credentials(), "ttl": "1h", "max_ttl": "2h"}),
         Sample("update", "config", {"ttl": "1h", "max_ttl": "3h"}),

@@ -180,10 +180,11 @@ def test_identity(servers: Servers) -> None:
         call("delete_group", group)
 
         each(call, "configure_tokens_backend read_tokens_backend_configuration read_well_known_configurations")
+        call("read_active_public_keys")
         each(call, "create_named_key read_named_key", "apps")
         call("create_or_update_role", "web", "apps")
         call("read_role", "web")
-        each(call, "list_named_keys list_roles read_active_public_keys")
+        each(call, "list_named_keys list_roles")
         call("generate_signed_id_token", "web", error="")  # the root token has no entity
         call("introspect_signed_id_token", "a.b.c")
         call("rotate_named_key", "apps", "24h")
@@ -325,8 +326,8 @@ def compare_clouds(api: Session) -> None:
         each(call, "list_certificate_configurations list_sts_roles list_roles")
         call("create_role_tags", "vm")
         each(call, "place_role_tags_in_blacklist", "absent", error="")
-        each(call, "read_role_tag_blacklist read_identity_whitelist", "absent", error="")
-        each(call, "delete_blacklist_tags delete_identity_whitelist_entries", "absent")
+        each(call, "read_role_tag_blacklist read_identity_whitelist", "v1:absent", error="")
+        each(call, "delete_blacklist_tags delete_identity_whitelist_entries", "v1:absent")
         each(call, "list_blacklist_tags list_identity_whitelist", error="")
         each(call, "tidy_blacklist_tags tidy_identity_whitelist_entries")
         each(call, "read_certificate_configuration delete_certificate_configuration", "region")

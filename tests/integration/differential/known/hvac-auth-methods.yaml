@@ -14,7 +14,7 @@
   fields: [status, data.bound_labels.*, data.bound_service_accounts]
   difference: Single labels and service accounts cannot be added to a `gcp` role or removed from it.
   reason: Not implemented. Write the role's whole list instead.
-- requests: ["* auth/aws/*-whitelist*", "* auth/aws/*-blacklist*"]
+- requests: ["* auth/aws/config/tidy/*", POST auth/aws/tidy/*]
   fields: [status]
-  difference: The deprecated `whitelist` and `blacklist` paths of the `aws` method, and its tidy paths, return 404.
-  reason: Not implemented. Use `identity-accesslist` and `roletag-denylist`.
+  difference: The tidy paths of the `aws` method return 404.
+  reason: A periodic task removes expired entries of the identity access list.

@@ -1,7 +1,3 @@
-- requests: [GET pki/issuer/default, GET pki/cert/crl]
-  fields: [error status for 500]
-  difference: Reading a missing issuer or its CRL returns 404 instead of 500.
-  reason: The server has not failed, and clients retry a 500.
 - requests: [GET pki/issuer/*/crl/delta]
   fields: [body]
   difference: The delta CRL is in DER instead of JSON. Use `crl/delta/pem` below the issuer, or `cert/delta-crl`.
