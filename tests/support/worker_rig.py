@@ -91,6 +91,7 @@ class WorkerRig:
     async def close(self) -> None:
         """Stop the workers, then close the node's audit devices."""
         for worker in self.workers:
+            worker.inbound.resume_reading()
             await worker.core.close()
             with contextlib.suppress(Exception):
                 await worker.core.main.synchronize()
