@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.process_memory import find
-from support.running import Running, eventually, own_cluster
+from support.running import Running, configured, eventually, own_cluster, running_cluster
 
 from holdfast.client.local_node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine
@@ -23,7 +23,7 @@ NAME = "a-planted-name-" + os.urandom(8).hex()
 HALF = 32  # AES-SIV uses the halves of its key apart (RFC 5297)
 
 
-running = own_cluster(1)
+running = own_cluster(1, configured(workers=0))
 
 
 def keys_of(running: Running, node: LocalNode, scratch: Path) -> dict[str, bytes]:
@@ -96,3 +96,17 @@ def test_a_node_leaves_no_core_dump_and_its_memory_is_locked_and_private(running
     if has_lock_capability():
         status = dict(line.split(":", 1) for line in process.joinpath("status").read_text().splitlines())
         assert int(status["VmLck"].split()[0]) > 0
+
+
+@pytest.mark.requires("root")
+def test_a_worker_never_has_the_root_key_and_leaves_no_data_key_in_the_sealed_node(tmp_path: Path) -> None:
+    with running_cluster(1, configured(workers=1)) as running:
+        node = running.cluster.nodes[0]
+        keys, (worker,) = keys_of(running, node, tmp_path), node.worker_pids
+        with running.client() as client:
+            client.kv.put(NAME, {"v": VALUE})
+            in_worker = {name for name, count in find(worker, keys).items() if count}
+            assert in_worker == {"key of term 1", "name key, first half", "name key, second half", "request key"}
+            client.sys.seal()
+        eventually(lambda: not node.worker_pids, "the worker exits")
+        eventually(lambda: not any(find(node.pid, keys).values()), "the main process has no key in memory")
