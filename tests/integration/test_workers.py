@@ -319,4 +319,8 @@ def test_a_paused_worker_does_not_outlive_a_killed_node(running) -> None:
     (worker,) = node.worker_pids
     pause(worker)
     node.kill()
-    eventually(lambda: state_of(worker) == "Z", "the worker is gone")
+    try:
+        eventually(lambda: state_of(worker) == "Z", "the worker is gone", 20)
+    finally:
+        if state_of(worker) == "T":
+            os.kill(worker, signal.SIGKILL)
