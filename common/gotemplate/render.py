@@ -25,7 +25,7 @@ from holdfast.common.gotemplate.syntax import (
     Variable,
     parse,
 )
-from holdfast.common.gotemplate.values import Method, has_member, member, text, true
+from holdfast.common.gotemplate.values import Method, NilPointer, Struct, has_member, member, text, true
 from holdfast.proto.errors import HoldfastError
 
 BYTES_MAX = 16 * 1024 * 1024
@@ -174,7 +174,8 @@ class _Renderer:
         for position, name in enumerate(chain.names, 1):
             if self._template.strict and isinstance(value, Mapping) and not has_member(value, name):
                 raise TemplateError(f"the field {name!r} does not exist", line)
-            value = self._in_line(line, member, value, name, what=name)
+            is_nil = isinstance(value, Struct) and name in value and value[name] is None
+            value = NilPointer() if is_nil else self._in_line(line, member, value, name, what=name)
             last = position == len(chain.names)
             arguments = [*(self._value(argument, scope) for argument in chain.arguments), *piped] if last else []
             if isinstance(value, Method):
@@ -196,6 +197,7 @@ class _Renderer:
         return self._charged(self._in_line(call.line, function, *arguments, what=call.function))
 
     def _in_line(self, line: int, function: Function, *values: Any, what: str = "") -> Any:
+        values = tuple(None if isinstance(value, NilPointer) else value for value in values)
         try:
             if self._budget is not None and isinstance(function, Expanding):
                 self._budget.require(function.growth(*values))
@@ -253,7 +255,7 @@ class _Scope(dict[str, Any]):
 
 def _items(value: Any) -> Iterable[tuple[Any, Any]]:
     """Return the keys and values to iterate over. Maps are sorted by key, as in Go."""
-    if value is None:
+    if value is None or isinstance(value, NilPointer):
         return ()
     if isinstance(value, Mapping):
         return ((key, value[key]) for key in sorted(value, key=str))

@@ -50,6 +50,16 @@ class Struct(dict[str, Any]):
         return self[name] if name in self else self.hidden.get(name)
 
 
+class NilPointer:
+    """A struct's field without a value. It prints as "<nil>", unlike a missing map key. Functions receive None."""
+
+    def __bool__(self) -> bool:
+        return False
+
+    def __str__(self) -> str:
+        return "<nil>"
+
+
 @dataclass(frozen=True)
 class Method:
     """A member that is called when a template names it, as in `scratch.Get "key"`."""
