@@ -15,9 +15,15 @@ from typing import NamedTuple
 from holdfast.core.mounts.router import MatchedPath, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, MountTable, mount_table
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Texts
+from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.spellings import find_spellings
+from holdfast.core.policy.acl import AccessRequest, Acl
+from holdfast.core.policy.names import policy_prefix
+from holdfast.core.policy.rules import Capability
+from holdfast.core.policy.store import StoredPolicies
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
 
@@ -51,11 +57,18 @@ class _Lookup(NamedTuple):
     def name(self) -> str:
         return self.route.fields[self.capture]
 
+    def path(self, name: str) -> str:
+        """Return the request's path with another name."""
+        fields = {**self.route.fields, self.capture: name}
+        return self.route.mount_path + _CAPTURE.sub(lambda capture: fields[capture[1]], self.route.spec.pattern)
+
+    async def is_visible(self, ctx: HandlerContext) -> bool:
+        """Return whether the caller may send the request with a stored spelling."""
+        return any([await self.is_allowed(ctx, name) for name in self.spellings])
+
     async def is_allowed(self, ctx: HandlerContext, name: str) -> bool:
         """Return whether the caller may send the request with another name."""
-        fields = {**self.route.fields, self.capture: name}
-        path = self.route.mount_path + _CAPTURE.sub(lambda capture: fields[capture[1]], self.route.spec.pattern)
-        operation = self.operation
+        operation, path = self.operation, self.path(name)
         if operation is Operation.CREATE and (name in self.spellings or self.route.spec.exists is None):
             operation = Operation.UPDATE
         return await ctx.allows(operation, f"/{path}/" if operation is Operation.LIST else f"/{path}")
@@ -73,6 +86,7 @@ class StoredNames:
     ) -> None:
         self._engines = engines
         self._find = find
+        self._policies = StoredPolicies()
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mount for `sys/internal/stored-name`."""
@@ -87,26 +101,47 @@ class StoredNames:
         """Return the stored `name`; "" if the requests need no other name, or if the caller may not learn it."""
         assert isinstance(view, Transaction)
         lookups = [found for request in ctx.data["requests"] if (found := await self._look_up(ctx, view, request))]
-        creations = [lookup for lookup in lookups if lookup.operation is Operation.CREATE and lookup.spellings]
-        lookups = creations or lookups
-        if any(lookup.name in lookup.spellings for lookup in lookups):
-            return Response(data={"name": ""})
-        names = {name for lookup in lookups for name in lookup.spellings}
-        if any([await lookup.is_allowed(ctx, name) for lookup in lookups for name in lookup.spellings]):
-            if len(names) > 1:
-                raise AlreadyExists(
-                    "the name is ambiguous, because several stored names differ from it only in letter case: use the"
-                    " exact name"
+        # Only requests that the caller may send affect the result. Others would reveal which names exist.
+        visible = [lookup for lookup in lookups if await lookup.is_visible(ctx)]
+        for lookup in lookups:
+            is_taken = lookup.operation is Operation.CREATE and lookup.spellings and lookup not in visible
+            if is_taken and await lookup.is_allowed(ctx, lookup.name):
+                # A second object would take over the requests of clients that use this spelling for the first.
+                raise PermissionDenied(
+                    "permission denied: the name is stored in another letter case, which the token's policies do not"
+                    " allow writing",
+                    details=NAME_TAKEN,
                 )
-            return Response(data={"name": names.pop()})
-        if any([await lookup.is_allowed(ctx, lookup.name) for lookup in creations]):
-            # A second object would take over the requests of clients that use this spelling for the first.
-            raise PermissionDenied(
-                "permission denied: the name is stored in another letter case, which the token's policies do not allow"
-                " writing",
-                details=NAME_TAKEN,
+        lookups = [lookup for lookup in visible if lookup.operation is Operation.CREATE] or visible
+        if not lookups or any(lookup.name in lookup.spellings for lookup in lookups):
+            return Response(data={"name": ""})
+        stored, *others = {name for lookup in lookups for name in lookup.spellings}
+        if others:
+            raise AlreadyExists(
+                "the name is ambiguous, because several stored names differ from it only in letter case: use the"
+                " exact name"
             )
-        return Response(data={"name": ""})
+        if await self._escapes_deny_rule(ctx.scope, view, [(one.path(one.name), one.path(stored)) for one in lookups]):
+            raise AlreadyExists(
+                "the name is stored in another letter case, and a policy has a deny rule that covers the requested"
+                " spelling but not the stored one: use the stored name, or extend the rule to it"
+            )
+        return Response(data={"name": stored})
+
+    async def _escapes_deny_rule(self, scope: Scope, txn: Transaction, paths: Sequence[tuple[str, str]]) -> bool:
+        """Return whether a deny rule of any policy matches a requested path, but not the path with the stored name.
+
+        A token that such a rule excludes could create the other spelling, and then read or supply the secrets of
+        clients that use the protected spelling.
+        """
+        for ancestor in (await stored_namespaces(txn)).from_root(scope):
+            acl = await self._policies.acl(txn, ancestor, await all_names(txn.view(policy_prefix(ancestor)), ""))
+            prefix = scope.path.removeprefix(ancestor.path)
+            for pair in paths:
+                requested, stored = [await self._policies.ask(acl, _deny_patterns, acl, prefix + path) for path in pair]
+                if requested - stored:
+                    return True
+        return False
 
     async def _look_up(self, ctx: HandlerContext, txn: Transaction, request: str) -> _Lookup | None:
         """Return the stored spellings of a request's object; None if its path does not name a supported object."""
@@ -128,3 +163,9 @@ class StoredNames:
             with contextlib.suppress(InvalidArgument):  # too long to be stored; the error would reveal the mount
                 spellings += await find_spellings(view, folder, route.fields[capture])
         return _Lookup(operation, route, capture, spellings)
+
+
+def _deny_patterns(acl: Acl, path: str) -> set[str]:
+    """Return the patterns of all deny rules that match a path, including those that a more specific rule overrides."""
+    matching = acl.decide(AccessRequest(path, Operation.READ)).considered
+    return {rules.pattern for rules in matching if Capability.DENY in rules.capabilities}

@@ -17,6 +17,7 @@ from holdfast.gateways.asgi import Event
 from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.interceptor import Interceptor
+from holdfast.proto.errors import AlreadyExists
 
 EC_KEY = {"kty": "EC", "crv": "P-256"}
 DIGEST = {"alg": "ES256", "value": "A" * 43}
@@ -161,6 +162,41 @@ async def test_a_caller_without_rights_cannot_tell_which_spellings_exist() -> No
     for name in ("Db", "DB"):
         await azure.store(name)
         assert await responses() == before
+
+
+async def test_a_lookup_that_includes_an_allowed_name_reveals_no_other_name() -> None:
+    azure = await new_vault()
+    await azure.store("Mine")
+    token = await azure.token({"secret/data/Mine": ["read"]})
+    lookups = [{"requests": ["read secret/data/mine", f"{verb} secret/data/other"]} for verb in ("read", "create")]
+    for name in ("unrelated", "Other", "other"):
+        await azure.store(name)
+        for lookup in lookups:
+            assert await azure.node.ask("read", "sys/internal/stored-name", lookup, token=token) == {"name": "Mine"}
+
+
+async def test_a_denied_token_cannot_capture_a_secret_by_creating_another_spelling() -> None:
+    azure = await new_vault()
+    excluded = await azure.token({"secret/*": ["create", "read", "update"], "secret/data/prod-*": ["deny"]})
+    await azure.ok("PUT", "/secrets/PROD-db", {"value": "planted"}, excluded)
+    for method in ("PUT", "GET"):
+        status, response = await azure(method, "/secrets/prod-db", {"value": "protected"})
+        assert (status, "deny rule" in str(response)) == (409, True)
+    assert (await azure.ok("GET", "/secrets/PROD-db", token=excluded))["value"] == "planted"
+    await azure.store("prod-Api")
+    assert (await azure.ok("GET", "/secrets/prod-api"))["value"] == "prod-Api", "the rule covers both spellings"
+
+
+async def test_a_deny_rule_of_a_parent_namespace_also_protects_its_spelling() -> None:
+    node = (await new_vault()).node
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/mounts/kv", {"type": "kv"})
+    await node.ask("update", "team/kv/data/DB", {"data": {"value": "planted"}})
+    lookup = {"requests": ["create kv/data/db"]}
+    assert await node.ask("read", "team/sys/internal/stored-name", lookup) == {"name": "DB"}
+    await node.ask("update", "sys/policies/acl/p", {"policy": 'path "team/kv/data/db" { capabilities = ["deny"] }'})
+    with pytest.raises(AlreadyExists, match="deny rule"):
+        await node.ask("read", "team/sys/internal/stored-name", lookup)
 
 
 async def test_a_network_rule_on_sys_does_not_block_writes() -> None:
