@@ -38,3 +38,17 @@ class ReportsUsage(Protocol):
     def usage(self, context: UsageContext, view: StorageView, /) -> AsyncIterator[tuple[Measure, int]]:
         """Yield amounts for one mount, without writing. The view paces its reads, so a long scan delays no request."""
         ...
+
+
+UsageReport = Callable[[UsageContext, StorageView], AsyncIterator[tuple[Measure, int]]]
+
+
+def combine_reports(*reports: UsageReport) -> UsageReport:
+    """Return a `usage` function that yields the amounts of all `reports`."""
+
+    async def usage(context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:
+        for report in reports:
+            async for amount in report(context, view):
+                yield amount
+
+    return usage

@@ -38,6 +38,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.times import go_duration
+from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.aws.client import AwsClient, StsRequest
 from holdfast.engines.aws.records import (
     ASSUMED,
@@ -136,7 +137,7 @@ class AwsEngine:
         self._roles = Roles(ROLES, Role)
         self._root = RootKey(self._cloud, self._threads)
         self._static = StaticRoles(self._cloud, self._threads)
-        self.usage = self._static.usage
+        self.usage = combine_reports(self._static.usage, self._root.usage)
 
     def paths(self) -> Sequence[PathSpec]:
         role = self._roles.captures

@@ -39,6 +39,7 @@ from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_re
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
+from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
 from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed
@@ -213,7 +214,7 @@ class DatabaseEngine:
         self._connections = connections or Connections()
         self._root = RootPassword(self._connections)
         self._static = StaticRoles(self._connections)
-        self.usage = self._static.usage
+        self.usage = combine_reports(self._static.usage, self._root.usage)
 
     def paths(self) -> Sequence[PathSpec]:
         return (

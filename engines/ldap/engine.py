@@ -40,6 +40,7 @@ from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_re
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Deadline, NothingDone, Threads
+from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.ldap import ldif
 from holdfast.engines.ldap.client import SCHEMAS, LdapClient
 from holdfast.engines.ldap.library import Libraries
@@ -142,7 +143,7 @@ class LdapEngine:
         self._root = RootRotation(CONFIG, Config, self._set_root)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)
-        self.usage = self._static.usage
+        self.usage = combine_reports(self._static.usage, self._root.usage)
         self._libraries = Libraries(self._directory, self._threads)
 
     def paths(self) -> Sequence[PathSpec]:

@@ -20,7 +20,7 @@ from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
-from holdfast.engines.transit.key_rotation import rotate_due
+from holdfast.engines.transit.key_rotation import count_overdue, rotate_due
 from holdfast.engines.transit.store import KEYS
 
 
@@ -31,6 +31,7 @@ class TransitEngine:
     help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
     period_s = 60.0
     work_folders = ("",)
+    usage = staticmethod(count_overdue)
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from datetime import timedelta
+
 import structlog
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.transit import hsm, store
 from holdfast.engines.transit.effects import ROTATE
 from holdfast.engines.transit.key_creation import KeyContext, generate_version, with_separate_cbc
@@ -17,6 +21,8 @@ from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
 ROTATIONS = 20
 """The maximum number of keys rotated in one periodic run."""
 
+OVERDUE = timedelta(minutes=10)
+"""The delay after which an automatic rotation counts as failing."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -51,8 +57,9 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
                 return True
             try:
                 await rotate(context, view, name, key)
-            except FailedPrecondition:
-                continue  # the key has reached its version limit
+            except FailedPrecondition as error:  # the key has reached its version limit
+                log.warning("transit_key_not_rotated", problem=error.reason)
+                continue
             context.audit(ROTATE, {"name": name})
             rotated += 1
     if rotated:
@@ -69,3 +76,13 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
             context.audit(ROTATE, {"name": name})
         return True
     return await destroy_leftover(module, context, view)
+
+
+async def count_overdue(context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:
+    """Count the keys whose automatic rotation is overdue, for example because the HSM is unavailable."""
+    deadline = context.now - OVERDUE
+    hours = [int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000)]
+    for hour in (hour for hour in hours if hour <= store.hour_of(deadline)):
+        async for name in scan(view, f"{store.DUE}/{hour}"):
+            if (key := await store.find(view, name)) is not None and key.rotates_at is not None:
+                yield Measure.FAILING_ROTATIONS, key.rotates_at <= deadline

@@ -172,7 +172,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Scheduled rotations are failing. See the log events that end in rotation_failed or renewal_failed."
+          summary: "Rotations are failing. See the log events that end in rotation_failed, renewal_failed or not_rotated."
       - alert: HoldfastLeasesNotRevoked
         expr: max by (job) (holdfast_lease_revocation_overdue_seconds > 600 or holdfast_leases_irrevocable > 0)
         for: 5m

@@ -45,7 +45,7 @@ class UsageCollector(Collector):
             ),
             (
                 "rotations_failing",
-                "KV secrets, static roles and managed certificates whose last scheduled rotation or renewal failed.",
+                "secrets, credentials, keys and certificates whose rotation or renewal has failed or is unfinished.",
                 totals[Measure.FAILING_ROTATIONS],
             ),
             ("usage_incomplete_mounts", "mounts that the last usage survey failed to count.", usage.incomplete_mounts),

@@ -16,14 +16,26 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.usage import Measure
 from holdfast.engines.aws.engine import AwsEngine
+from holdfast.engines.aws.records import RootConfig as AwsRoot
 from holdfast.engines.aws.records import StaticRole as AwsRole
+from holdfast.engines.database.engine import DatabaseEngine
+from holdfast.engines.database.records import Config as DatabaseRoot
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.engines.kv.rotation import Rotation
+from holdfast.engines.ldap.engine import LdapEngine
+from holdfast.engines.ldap.records import Config as LdapRoot
 from holdfast.engines.pki.engine import PkiEngine
 from holdfast.engines.pki.managed import store
+from holdfast.engines.transit.engine import TransitEngine
 from holdfast.storage.transaction import Transaction
 
 DAY_S = 86_400
+DIRECTORY = {"binddn": "cn=a", "bindpass": "s", "url": "ldaps://127.0.0.1"}
+DATABASE = {
+    "plugin_name": "postgresql-database-plugin",
+    "connection_url": "postgresql://127.0.0.1/db?sslmode=verify-full",
+    "verify_connection": False,
+}
 
 
 class Rig:
@@ -131,6 +143,46 @@ async def test_failing_rotations_are_counted() -> None:
         await rig.commit(txn)
     reported = (await rig.usage()).reported
     assert [reported[Measure.FAILING_ROTATIONS, engine] for engine in ("kv", "aws")] == [2, 2]
+
+
+@pytest.mark.parametrize(
+    ("engine", "settings", "path", "kind", "unfinished"),
+    [
+        (AwsEngine, {"access_key": "AKIA" + "A" * 16, "secret_key": "s"}, "config/root", AwsRoot, "retired"),
+        (DatabaseEngine, DATABASE, "config/db", DatabaseRoot, "next_password"),
+        (
+            LdapEngine,
+            DIRECTORY,
+            "config",
+            LdapRoot,
+            "next_password",
+        ),
+    ],
+)
+async def test_an_unfinished_root_rotation_is_counted(
+    engine: Any, settings: dict[str, Any], path: str, kind: Any, unfinished: str
+) -> None:
+    rig = Rig(engine())
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/mounts/m", {"type": engine.type})
+    await node.ask("update", f"m/{path}", settings)
+    assert (await rig.usage()).reported[Measure.FAILING_ROTATIONS, engine.type] == 0
+    txn, view = await rig.open_mount("m/")
+    record = f"config/{(await view.list('config', limit=1))[0]}"
+    records.save(view, record, msgspec.structs.replace(await records.find(view, record, kind), **{unfinished: "x"}))
+    await rig.commit(txn)
+    assert (await rig.usage()).reported[Measure.FAILING_ROTATIONS, engine.type] == 1
+
+
+async def test_an_overdue_rotation_of_a_transit_key_is_counted() -> None:
+    rig = Rig(TransitEngine(), interval_s=1)
+    node = await rig.node.bootstrap()
+    await node.ask("update", "sys/mounts/transit", {"type": "transit"})
+    for name, period in (("hourly", "1h"), ("daily", "24h"), ("manual", "0")):
+        await node.ask("update", f"transit/keys/{name}", {"auto_rotate_period": period})
+    counts = [(await rig.usage(after_s)).reported[Measure.FAILING_ROTATIONS, "transit"] for after_s in (3660, 600)]
+    await node.ask("update", "transit/keys/hourly/rotate")
+    assert [*counts, (await rig.usage()).reported[Measure.FAILING_ROTATIONS, "transit"]] == [0, 1, 0]
 
 
 async def test_an_unreadable_mount_does_not_hide_the_others() -> None:

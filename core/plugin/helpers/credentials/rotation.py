@@ -5,7 +5,7 @@ The new password is stored (`next_password`) before it is set, so the next leade
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Generic, Protocol, Self, TypeVar
@@ -14,12 +14,14 @@ import msgspec
 import structlog
 
 from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ACT_S, CONFIRMED_S, LATE_S, ActContext, Deadline, NothingDone
+from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.request import Act, Response
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
 
@@ -224,6 +226,11 @@ class RootRotation(Generic[R]):
             await ended(view, config.password)
 
         return Response(act=Act(do=do, record=record, forget=forget))
+
+    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
+        """Count the root credentials whose rotation has not finished. It is retried until it succeeds."""
+        async for _, config in stored_records(view, self.folder, self.kind):
+            yield Measure.FAILING_ROTATIONS, bool(config.next_password)
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Finish an interrupted rotation."""
