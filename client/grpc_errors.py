@@ -69,7 +69,13 @@ _NOT_CONNECTED = ("failed to connect", "handshake")
 """Phrases with which gRPC reports that no connection was established, so the call was never sent."""
 
 
-_NOT_GRPC = ("http2 header with status", "http/1.x server", "missing selected alpn")
+_NOT_GRPC = (
+    "http2 header with status",
+    "http/1.x server",
+    "http1.x server",
+    "selected alpn",
+    "no_application_protocol",
+)
 """Phrases with which gRPC reports an HTTP server or proxy that does not pass gRPC on."""
 
 
@@ -89,7 +95,8 @@ def translate(failure: RpcFailure, address: str) -> Failure:
     if any(phrase in text.lower() for phrase in _NOT_GRPC):
         error = errors.Unavailable(
             f"{address} did not respond with gRPC ({text}). A load balancer must use HTTP/2 both to clients and to"
-            " nodes, or pass TCP through. Otherwise connect to a node directly, or use the HTTP API.",
+            " nodes, or pass TCP through. Otherwise connect to a node directly, or use the HTTP API. Also check"
+            " that the address has the right scheme, https:// or http://.",
             details={"address": address},
         )
         return Failure(error, may_have_acted=not any(phrase in text.lower() for phrase in _NOT_CONNECTED))

@@ -142,6 +142,8 @@ def test_a_message_that_is_too_large_is_not_sent_again() -> None:
         (grpc.StatusCode.UNKNOWN, "Received http2 header with status: 500"),
         (grpc.StatusCode.UNAVAILABLE, "Received http2 header with status: 502"),
         (grpc.StatusCode.UNAVAILABLE, "failed to connect; Cannot check peer: missing selected ALPN property."),
+        (grpc.StatusCode.UNAVAILABLE, "failed to connect; Trying to connect an http1.x server (HTTP status 400)"),
+        (grpc.StatusCode.UNAVAILABLE, "failed to connect; TLSV1_ALERT_NO_APPLICATION_PROTOCOL: Invalid certificate"),
     ],
 )
 def test_a_load_balancer_without_http2_is_named_as_the_cause(code: grpc.StatusCode, text: str) -> None:
