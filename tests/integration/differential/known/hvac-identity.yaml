@@ -1,0 +1,4 @@
+- requests: [GET identity/oidc/.well-known/keys]
+  fields: [keys]
+  difference: Only the keys that a role uses are published. Vault publishes keys before any role exists.
+  reason: No identity token can be signed without a role.
