@@ -196,6 +196,7 @@ async def _reapply_unsent(world: World, primary: Cluster, values: Mapping[str, V
         await _remove_filters(world, primary, holders)
     for secret, value in lost.items():
         world.trace.add(f"  recover {secret} = {value}")
+        model.withheld.pop(value, None)  # it is written again, under the filters of the current primary
         for holder in holders:
             if await _reapply_secret(world, holder, primary, secret, value):
                 break
