@@ -118,8 +118,9 @@ def compare_operator_calls(api: Session) -> None:
         call("rekey_multi", ["AAAA"], error="")
         call("rekey_verify_multi", ["AAAA"], "nonce", error="")
         each(call, "read_rekey_verify_progress read_backup_keys cancel_rekey_verify", error="")
-        call("start_rekey")
+        nonce = call("start_rekey")["nonce"]
         call("cancel_rekey", error="")  # Vault 1.21 wants the nonce of a new attempt, which hvac does not send
+        api.request("DELETE", "sys/rekey/init", {"nonce": nonce})
 
 
 def test_kv(servers: Servers) -> None:

@@ -97,9 +97,22 @@ def _compare_items(ours: list[Any], theirs: list[Any], control: list[Any], field
     """Compare each of Vault's items with the closest of Holdfast's: Go's maps give many lists a random order."""
     field = f"{field}.*" if field else "*"
     for item in theirs:
-        twin = min(control, key=lambda other: len(list(_compare(other, item, item, field))), default=item)
+        leaves = set(_leaves(item))
+        twin = max(control, key=lambda other: len(leaves.intersection(_leaves(other))), default=item)
         candidates = (list(_compare(own, item, twin, field)) for own in ours)
         yield from min(candidates, key=_distance, default=[Difference(field, f"Vault {item!r:.200}; none in Holdfast")])
+
+
+def _leaves(value: Any, field: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the scalars in a value with their fields, except timestamps, which can be equal by chance."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _leaves(item, f"{field}.{key}")
+    elif isinstance(value, list):
+        for item in value:
+            yield from _leaves(item, field)
+    elif not (isinstance(value, str) and _TIMESTAMP.fullmatch(value)):
+        yield field, value
 
 
 def _distance(differences: list[Difference]) -> int:
