@@ -221,21 +221,25 @@ class Logical:
         """
         return self._run(logical.list_(path, data, stale=stale))
 
-    def write(self, path: str, data: Mapping[str, Any] | None = None, *, lenient: bool = False) -> LogicalResponse:
+    def write(
+        self, path: str, data: Mapping[str, Any] | None = None, *, ignore_unknown: bool = False
+    ) -> LogicalResponse:
         """Create or update the data at a path. Retries are idempotent.
 
-        lenient: handle the request as Vault's HTTP API does, which warns about an unknown parameter instead of failing.
+        ignore_unknown: warn about an unknown parameter instead of failing, as Vault does (0.3.0 nodes and later).
 
         client.logical.write("secret/data/myapp/db", {"data": {"username": "admin"}})
         """
-        return self._run(logical.write(path, data, lenient=lenient))
+        return self._run(logical.write(path, data, ignore_unknown=ignore_unknown))
 
-    def patch(self, path: str, data: Mapping[str, Any] | None = None, *, lenient: bool = False) -> LogicalResponse:
-        """Update part of the data at a path. `lenient` is as in `write`.
+    def patch(
+        self, path: str, data: Mapping[str, Any] | None = None, *, ignore_unknown: bool = False
+    ) -> LogicalResponse:
+        """Update part of the data at a path. `ignore_unknown` is as in `write`.
 
         client.logical.patch("secret/data/myapp/db", {"data": {"port": 5433}})
         """
-        return self._run(logical.patch(path, data, lenient=lenient))
+        return self._run(logical.patch(path, data, ignore_unknown=ignore_unknown))
 
     def delete(self, path: str, data: Mapping[str, Any] | None = None) -> LogicalResponse:
         """Delete the data at a path.

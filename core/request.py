@@ -74,7 +74,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     needs: the API that the matched path must declare in `PathSpec.serves`. Set by gateways whose messages target one
         engine type; empty for generic requests.
     mfa: MFA credentials, each `METHOD:CODE`.
-    lenient: ignore undeclared parameters with a warning instead of rejecting them.
+    lenient: the request came through Vault's HTTP API. Implies `ignore_unknown`, and selects that API's defaults.
+    ignore_unknown: ignore undeclared parameters with a warning instead of rejecting them.
     as_stored: the gateway accepts a `StoredJson` in a read response. It must accept a decoded object too.
     certificates: the client's verified TLS certificate chain as PEM, leaf first. Only for auth method paths.
     leave: only verify the MFA codes or start the approval, without running the handler. Used for actions and streams,
@@ -101,6 +102,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     wrap_ttl_s: int = 0
     needs: str = ""
     lenient: bool = False
+    ignore_unknown: bool = False
     as_stored: bool = False
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()

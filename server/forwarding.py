@@ -30,6 +30,9 @@ It differs from the call for ordinary requests, so that an older node rejects th
 ANSWER_MARGIN_S = 0.5
 """Extra time that the caller waits beyond the callee's timeout, so that it receives the callee's result."""
 
+_UNDECODABLE_IN_0_2 = "a forwarded request has an unknown form"
+"""The error with which 0.2.0 and earlier reject a field that they do not know, before they process the request."""
+
 
 class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """A request on the wire. Default values are omitted, so that older nodes can decode requests that they support."""
@@ -47,6 +50,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     namespace: str = ""
     needs: str = ""
     lenient: bool = False
+    ignore_unknown: bool = False
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
     leave: bool = False
@@ -105,7 +109,12 @@ class PeerForwarder:
 
     async def _request(self, leader_id: str, request: Request, name: str = CORE_REQUEST) -> Response:
         payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
-        reply = await self._call(leader_id, name, payload, request.timeout_s)
+        try:
+            reply = await self._call(leader_id, name, payload, request.timeout_s)
+        except InvalidArgument as error:
+            if not (request.ignore_unknown and error.message.startswith(_UNDECODABLE_IN_0_2)):
+                raise
+            return await self._request(leader_id, msgspec.structs.replace(request, ignore_unknown=False), name)
         return await json_worker.parse(reply, decode_response, reply)
 
     async def _act(self, leader_id: str, request: Request) -> Response:

@@ -11,6 +11,7 @@ import logging
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
@@ -19,7 +20,6 @@ from holdfast.client.agent.certificates import IncompleteCertificate, issued_cer
 from holdfast.client.cache_watch_plan import WATCHED_MAX
 from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import KvEventKind, LogicalResponse
-from holdfast.client.unknown_parameters import tolerate_unknown
 from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.values import JsonNumber, StringMap, Struct, is_number
@@ -261,7 +261,8 @@ class Secrets:
         mount, versioned = self._mount_of(path)
         if versioned:
             path, data = _versioned_path(mount, path), {"data": data}
-        return self._to_entry(self._request(tolerate_unknown, self._client.logical.write, path, data), None)
+        write = partial(self._client.logical.write, ignore_unknown=True)
+        return self._to_entry(self._request(write, path, data), None)
 
     def _load_certificate(self, key: Key, destination: str) -> _CachedSecret | None:
         """Return the certificate in a destination file, unless it is due to be replaced."""

@@ -28,18 +28,18 @@ def list_(path: str, data: Mapping[str, Any] | None, *, stale: bool) -> Call[Log
     return _execute(pb.OPERATION_LIST, path, data, Effect.READ, stale=stale)
 
 
-def write(path: str, data: Mapping[str, Any] | None, *, lenient: bool = False) -> Call[LogicalResponse]:
+def write(path: str, data: Mapping[str, Any] | None, *, ignore_unknown: bool = False) -> Call[LogicalResponse]:
     """Build the call that creates or updates a path.
 
     A login's only effect is to issue a token. A failed login therefore raises its own error, instead of OutcomeUnknown,
     even if an earlier attempt may have been applied.
     """
-    return _execute(pb.OPERATION_WRITE, path, data, _effect_of(path, Effect.WRITE), lenient=lenient)
+    return _execute(pb.OPERATION_WRITE, path, data, _effect_of(path, Effect.WRITE), ignore_unknown=ignore_unknown)
 
 
-def patch(path: str, data: Mapping[str, Any] | None, *, lenient: bool = False) -> Call[LogicalResponse]:
+def patch(path: str, data: Mapping[str, Any] | None, *, ignore_unknown: bool = False) -> Call[LogicalResponse]:
     """Build the call that updates part of the data at a path."""
-    return _execute(pb.OPERATION_PATCH, path, data, Effect.WRITE, lenient=lenient)
+    return _execute(pb.OPERATION_PATCH, path, data, Effect.WRITE, ignore_unknown=ignore_unknown)
 
 
 def delete(path: str, data: Mapping[str, Any] | None) -> Call[LogicalResponse]:
@@ -61,13 +61,13 @@ def _execute(
     effect: Effect,
     *,
     stale: bool = False,
-    lenient: bool = False,
+    ignore_unknown: bool = False,
 ) -> Call[LogicalResponse]:
     request = pb.ExecuteRequest(
         operation=operation,
         path=text(path, name="path").strip("/"),
         data=encode_object(data) if data else b"",
-        lenient=lenient,
+        ignore_unknown=ignore_unknown,
     )
     return Call(_METHOD, request, pb.ExecuteResponse, _to_response, effect, stale=stale)
 

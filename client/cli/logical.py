@@ -14,7 +14,6 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
-from holdfast.client.unknown_parameters import tolerate_unknown
 from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
@@ -66,7 +65,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
         raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "put"):
-        response = tolerate_unknown(client.logical.write, path, parameters)
+        response = client.logical.write(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Written.")
 
 
@@ -88,7 +87,7 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     parameters = app.data(data).members
     with app.client() as client, _kv_path_hint(app, client, path, "patch"):
-        response = tolerate_unknown(client.logical.patch, path, parameters)
+        response = client.logical.patch(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Changed.")
 
 

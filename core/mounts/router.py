@@ -283,7 +283,7 @@ def parse_parameters(
 ) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Return a request's parsed parameters and the names of the ignored ones. Raises InvalidArgument."""
     data, ignored = request.data, tuple[str, ...]()
-    if request.lenient and not free_form:
+    if (request.lenient or request.ignore_unknown) and not free_form:
         data, ignored = declared_only(data, declared, endpoint, path=request.path)
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 

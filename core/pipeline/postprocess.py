@@ -98,11 +98,11 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
 def add_lenient_fields(call: Call, response: Response) -> Response:
     """Add the mount type and any warning about ignored parameters to a response, as Vault's clients expect.
 
-    This applies to lenient requests, which ignore unknown parameters instead of rejecting them.
+    This applies to requests that ignore unknown parameters instead of rejecting them.
 
     A response from another node already has both.
     """
-    if not call.request.lenient or not call.mount_type or response.mount_type:
+    if not (call.request.lenient or call.request.ignore_unknown) or not call.mount_type or response.mount_type:
         return response
     return msgspec.structs.replace(
         response, mount_type=call.mount_type, warnings=(*response.warnings, *ignored_parameters_warning(call.ignored))

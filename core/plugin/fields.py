@@ -352,7 +352,6 @@ def parse(
             if within
             else f"the request has an unsupported parameter; the operation takes: {takes}",
             field=within or "data",
-            details={"ask": "lenient"},  # the `holdfast` command then repeats the request with warnings instead
         )
     parsed: dict[str, Any] = dict(data) if free_form else {}
     for name, spec in declared.items():

@@ -69,6 +69,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
     methods: frozenset[str]
     approvals: tuple[Approval, ...] = ()
     node: str = ""
+    ignore_unknown: bool = False
 
     @property
     def approved(self) -> bool:
@@ -92,6 +93,7 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
             data=json_codec.loads(self.data),
             needs=self.needs,
             lenient=self.lenient,
+            ignore_unknown=self.ignore_unknown,
             token="",
             request_id=None,
             wrap_ttl_s=0,
@@ -180,6 +182,7 @@ async def defer(
         data=json_codec.dumps(request.data).encode(errors="surrogatepass"),
         needs=request.needs,
         lenient=request.lenient,
+        ignore_unknown=request.ignore_unknown,
         token=known.hash,
         namespace=known.scope.path,
         entity_id=known.identity.entity_id,

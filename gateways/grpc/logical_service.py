@@ -6,6 +6,8 @@ from __future__ import annotations
 import base64
 from collections.abc import Awaitable, Callable
 
+import msgspec
+
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, parse_object
 from holdfast.core.request import Operation, Request, Response
@@ -44,8 +46,10 @@ class LogicalService:
         elif path.endswith("/"):
             raise InvalidArgument("path must not end with '/'; only a LIST names a folder", field="path")
         data, call = await self._bodies.parse(call, operation, path, message.data or b"{}", parse_object)
-        reads = operation is Operation.READ
-        response = await self._handle(request_of(call, operation, path, data, lenient=message.lenient, as_stored=reads))
+        request = request_of(call, operation, path, data, as_stored=operation is Operation.READ)
+        if message.ignore_unknown and operation.writes:
+            request = msgspec.structs.replace(request, ignore_unknown=True)
+        response = await self._handle(request)
         return pb.ExecuteResponse(
             data=await json_worker.run_if(is_expensive(response), _data, response),
             warnings=response.warnings,

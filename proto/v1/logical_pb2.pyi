@@ -51,26 +51,24 @@ class ExecuteRequest(_message.Message):
     OPERATION_FIELD_NUMBER: _builtins.int
     PATH_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
-    LENIENT_FIELD_NUMBER: _builtins.int
+    IGNORE_UNKNOWN_FIELD_NUMBER: _builtins.int
     operation: Global___Operation.ValueType
     path: _builtins.str
     data: _builtins.bytes
     """A JSON object in UTF-8 (RFC 8259); empty for none."""
-    lenient: _builtins.bool
-    """Handle the request as Vault's HTTP API does, with its defaults: an unknown parameter causes a warning instead of an
-    error. Nodes older than 0.3.0 ignore this field.
-    """
+    ignore_unknown: _builtins.bool
+    """In a write, an unknown parameter causes a warning instead of an error. Nodes older than 0.3.0 still reject it."""
     def __init__(
         self,
         *,
         operation: Global___Operation.ValueType = ...,
         path: _builtins.str = ...,
         data: _builtins.bytes = ...,
-        lenient: _builtins.bool = ...,
+        ignore_unknown: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "lenient", b"lenient", "operation", b"operation", "path", b"path"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "ignore_unknown", b"ignore_unknown", "operation", b"operation", "path", b"path"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -168,9 +168,10 @@ def test_a_key_in_a_separate_file_fits_the_certificate_after_a_restart(running: 
         assert x509.load_pem_x509_certificate(written["0"][1]).public_key() == key.public_key()
 
 
-def test_the_write_command_also_warns_about_an_unknown_parameter(running: Running) -> None:
+def test_the_write_command_warns_about_an_unknown_parameter_in_one_request(running: Running) -> None:
     holdfast = Holdfast(running)
-    ended = holdfast.run("write pki/roles/other allow_any_name=true colour=red")
+    token = holdfast("token create -use-limit=1 -field=token")
+    ended = holdfast.run("write pki/roles/other allow_any_name=true colour=red", HOLDFAST_TOKEN=token)
     assert ended.code == 0
     assert "unrecognized parameters: [colour]" in ended.err
     assert holdfast("read -field=allow_any_name pki/roles/other") == "true"

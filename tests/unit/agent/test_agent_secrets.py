@@ -31,7 +31,7 @@ class Cluster:
         self.asked: list[str] = []
         self.now = 0.0
 
-    def ask(self, path: str, data: Any = None) -> LogicalResponse:
+    def ask(self, path: str, data: Any = None, **_options: bool) -> LogicalResponse:
         self.asked.append(path)
         answer = self.answers.get(path, NotFound("none"))
         if isinstance(answer, Callable):

@@ -99,3 +99,12 @@ async def test_lease_is_the_deprecated_name_of_a_tokens_ttl() -> None:
     node = await CoreNode().bootstrap()
     for data, ttl_s in (({"lease": "1h"}, 3600), ({"lease": "1h", "ttl": "1m"}, 60)):
         assert (await node.auth("auth/token/create", {"policies": "default", **data}))["lease_duration"] == ttl_s
+
+
+async def test_ignoring_unknown_parameters_does_not_select_the_defaults_of_vault() -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/mounts/strict", {"type": "kv"})
+    request = node.request("update", "sys/mounts/tolerant", {"type": "kv", "colour": "red"}, ignore_unknown=True)
+    assert (await node.core.handle(request)).warnings == ("Endpoint ignored these unrecognized parameters: [colour]",)
+    strict, tolerant = [await node.ask("read", f"sys/mounts/{name}") for name in ("strict", "tolerant")]
+    assert tolerant["options"] == strict["options"]

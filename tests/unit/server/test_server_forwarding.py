@@ -120,6 +120,22 @@ async def test_what_the_leader_cannot_name_has_an_unknown_outcome() -> None:
             await forwarder.forward(leader_id, Request(operation=Operation.UPDATE, path="secret/data/a"))
 
 
+async def test_a_released_leader_receives_a_request_without_ignore_unknown() -> None:
+    board, served = Switchboard(), list[Request]()
+
+    async def released_leader(caller: str, payload: bytes) -> bytes:
+        request = decode_request(payload, forwarded_by=caller)
+        if request.ignore_unknown:
+            raise InvalidArgument("a forwarded request has an unknown form; do the nodes run one version?")
+        served.append(request)
+        return response_codec.encode(Response())
+
+    board.port("node-1").serve(CORE_REQUEST, released_leader)
+    forwarder = PeerForwarder(board.port("node-2"), Metrics(version="test"))
+    await forwarder.forward("node-1", Request(operation=Operation.UPDATE, path="secret/data/a", ignore_unknown=True))
+    assert len(served) == 1
+
+
 def test_an_envelope_does_not_show_its_token() -> None:
     request = Request(operation=Operation.READ, path="secret/data/marker", token="hvs.marker")
     assert "marker" not in repr(decode_request(encode_request(request), forwarded_by="n"))
