@@ -61,6 +61,10 @@ class PreparedData(Redacted, frozen=True):
     canonical_json: str
 
 
+AuditedHeader = tuple[str, str, bool]
+"""An HTTP header's lower-case name and value, and whether the audit log hashes the value."""
+
+
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One operation on one path.
 
@@ -77,7 +81,9 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     lenient: the request came through Vault's HTTP API. Implies `ignore_unknown`, and selects that API's defaults.
     ignore_unknown: ignore undeclared parameters with a warning instead of rejecting them.
     as_stored: the gateway accepts a `StoredJson` in a read response. It must accept a decoded object too.
-    certificates: the client's verified TLS certificate chain as PEM, leaf first. Only for auth method paths.
+    certificates: the client's TLS certificate chain as PEM, leaf first. Only for auth method paths. The client has
+        proved that it holds the leaf's key, but the chain is not verified.
+    headers: the HTTP headers that the audit log records (`http_settings.py`).
     leave: only verify the MFA codes or start the approval, without running the handler. Used for actions and streams,
         which are not writes themselves.
     prepared: set by the core for data with many values. It is not forwarded.
@@ -106,6 +112,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     as_stored: bool = False
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
+    headers: tuple[AuditedHeader, ...] = ()
     leave: bool = False
     prepared: PreparedData | None = None
     authenticate_only: bool = False

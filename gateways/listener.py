@@ -1,42 +1,28 @@
-"""The client port. This is the only module that depends on the HTTP server, h2corn.
-
-The server reads its certificates once. To reload them or the trusted client CAs, a second server is started on the same
-socket. It accepts all new connections, and the first server exits after its last call.
-"""
+"""A client port, and the dispatch of its requests by content type and path. `http/` has the HTTP server."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import os
-import resource
 import socket
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any
 
-import h2corn
-import structlog
-from h2corn._lib import _PreparedTls, prepare_tls
-from h2corn._server import TlsMaterial
-
+from holdfast.core.http_settings import DEFAULT_SETTINGS, HttpSettings
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.azure.requests import is_azure_path
-from holdfast.gateways.common.limits import (
-    CONNECTIONS_MAX,
-    HEAD_BYTES_MAX,
-    METADATA_BYTES_MAX,
-    OPEN_MAX,
-    RECEIVED_BYTES_MAX,
-    STALL_S,
-    STREAMS_PER_CONNECTION_MAX,
-)
+from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S
+from holdfast.gateways.common.limits import STALL_S
+from holdfast.gateways.http import tls
+from holdfast.gateways.http.exchange import send_error
+from holdfast.gateways.http.server import ConnectionLimit, Server
+from holdfast.gateways.http.settings import ListenerSettings
+from holdfast.gateways.http.sockets import bind_tcp, bind_unix
+from holdfast.gateways.listener_rules import TIMEOUT_KEY, apply_rules, is_grpc
 from holdfast.gateways.login_page import is_login_page, serve_login_page
+from holdfast.gateways.vault.cors import serve_with_cors
 
-# One ASGI application serves the client port and distinguishes the protocols by content type and path.
-
-_NOT_FOUND = b'{"errors":["nothing is served here: Vault\'s API is below /v1/"]}\n'
+FLUSH_S = 0.5
+"""How long shutdown waits for the last responses to be sent."""
 
 
 class Gateways:
@@ -44,9 +30,19 @@ class Gateways:
 
     grpc: for the gRPC content type. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
         requests with an X-Amz-Target header.
+    get_settings: returns the cluster's settings for CORS and audited headers.
     """
 
-    def __init__(self, *, grpc: App, vault: App, azure: App, aws: App) -> None:
+    def __init__(
+        self,
+        *,
+        grpc: App,
+        vault: App,
+        azure: App,
+        aws: App,
+        get_settings: Callable[[], Awaitable[HttpSettings]] | None = None,
+    ) -> None:
+        self._get_settings = get_settings
         self._grpc = grpc
         self._vault = vault
         self._azure = azure
@@ -54,14 +50,25 @@ class Gateways:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        if scope.get("type") == "websocket":  # `vault events` requests a WebSocket
-            await _not_found(send, "websocket.http.response")
-            return
-        if (b"content-type", b"application/grpc") in scope["headers"] or _is_grpc(scope):
-            await self._grpc(scope, receive, send)
-            return
+        if TIMEOUT_KEY in scope:
+            LISTENER_TIMEOUT_S.set(scope[TIMEOUT_KEY])  # each request has its own task, and so its own context
+        settings = DEFAULT_SETTINGS if self._get_settings is None else await self._get_settings()
+        if audited := settings.audited_headers:
+            AUDITED_HEADERS.set(
+                tuple(
+                    (name, value.decode("latin-1"), audited[name])
+                    for raw_name, value in scope["headers"]
+                    if (name := raw_name.decode("latin-1")) in audited
+                )
+            )
         if scope["path"].startswith("/v1/"):
-            await self._vault(scope, receive, send)
+            if settings.allowed_origins:
+                await serve_with_cors(self._vault, settings, scope, receive, send)
+            else:
+                await self._vault(scope, receive, send)
+            return
+        if (b"content-type", b"application/grpc") in scope["headers"] or is_grpc(scope):
+            await self._grpc(scope, receive, send)
             return
         if is_login_page(scope):
             await serve_login_page(scope, receive, send)
@@ -72,256 +79,96 @@ class Gateways:
         if is_azure_path(scope["path"]):
             await self._azure(scope, receive, send)
             return
-        await _not_found(send, "http.response")
-
-
-async def _not_found(send: Send, kind: str) -> None:
-    headers = [(b"content-type", b"application/json"), (b"content-length", str(len(_NOT_FOUND)).encode())]
-    await send({"type": f"{kind}.start", "status": 404, "headers": headers})
-    await send({"type": f"{kind}.body", "body": _NOT_FOUND})
-
-
-def _is_grpc(scope: Scope) -> bool:
-    """Return whether the content type is gRPC, also with a subtype as in application/grpc+proto."""
-    return any(name == b"content-type" and value.startswith(b"application/grpc") for name, value in scope["headers"])
-
-
-log = structlog.stdlib.get_logger(__name__)
-
-_Configured = tuple[h2corn.Config, _PreparedTls]
-
-BACKLOG = 1024
-
-DRAIN_RENEWED_S = 6 * 3600.0
-"""How long calls may continue after a certificate reload: as long as the longest stream."""
-
-FLUSH_S = 0.5
-"""How long shutdown waits for the last responses to be sent."""
-
-AGAIN_S = 0.2
-"""The delay before the server is restarted after a failure."""
-
-KEEPALIVE_IDLE_S = 60
-KEEPALIVE_PROBES = 4
-KEEPALIVE_INTERVAL_S = 5
+        await send_error(send, 404, "nothing is served here: Vault's API is below /v1/")
 
 
 class Listener:
-    """Serves an application over TLS, with HTTP/2 and HTTP/1.1. address: host and port; a host name binds all its
-    addresses.
+    """Serves an application with HTTP/2, HTTP/1.1 and HTTP/1.0.
+
+    address: a host and a port, or the path of a Unix socket. A host name binds all its addresses.
+    cert_file, key_file: not read if the settings disable TLS.
+    limit: the connection limit, if the listener shares it with others.
     """
 
-    def __init__(self, app: App, *, address: tuple[str, int], cert_file: Path, key_file: Path) -> None:
-        self._app = app
+    def __init__(
+        self,
+        app: App,
+        *,
+        address: tuple[str, int] | Path,
+        cert_file: Path,
+        key_file: Path,
+        settings: ListenerSettings | None = None,
+        limit: ConnectionLimit | None = None,
+    ) -> None:
+        self._settings = settings or ListenerSettings(bind="")
+        self._app = apply_rules(app, self._settings)
         self._address = address
         self._cert_file = cert_file
         self._key_file = key_file
-        self._authorities = b""
-        self._sockets: list[socket.socket] = []
-        self._serving: dict[h2corn.Server, asyncio.Task[None]] = {}
-        self._accepting: h2corn.Server | None = None
-        self._paused = False
-        self._latest: _Configured | None = None
-        self._changing = asyncio.Lock()
-        self._changes: set[asyncio.Task[None]] = set()
+        self._socket_file: Path | None = None
+        self._limit = limit or ConnectionLimit()
+        self._server: Server | None = None
 
     async def start(self, inherited: Sequence[int] = ()) -> None:
         """Start listening. Raises OSError if the address cannot be bound or a certificate cannot be read.
 
         inherited: the `descriptors` of another process's listener, to serve on instead of binding the address.
         """
-        self._sockets = [socket.socket(fileno=file) for file in inherited] or _bind(self._address)
-        self._latest = self._configured()
-        await self._start_server(*self._latest)
+        context = self._create_tls_context()
+        sockets = [socket.socket(fileno=descriptor) for descriptor in inherited] or self._bind()
+        self._server = Server(
+            self._app, sockets, self._settings, tls_context=context, limit=self._limit, stall_s=STALL_S
+        )
 
     @property
     def descriptors(self) -> list[int]:
         """The file descriptors of the listening sockets."""
-        return [bound.fileno() for bound in self._sockets]
-
-    async def pause(self) -> None:
-        """Stop accepting connections and tell clients to reconnect. The sockets stay open for other processes."""
-        async with self._changing:
-            self._paused, self._accepting = True, None
-            for server in self._serving:
-                server.shutdown()
-
-    async def resume(self) -> None:
-        """Accept connections again, with the latest certificates that were loaded."""
-        assert self._latest is not None, "a listener is started before it is paused"
-        self._paused = False
-        await self._change(self._latest)
+        return [] if self._server is None else [bound.fileno() for bound in self._server.sockets]
 
     @property
     def port(self) -> int:
-        """The bound port."""
-        return int(self._sockets[0].getsockname()[1])
+        """The bound TCP port."""
+        assert self._server is not None, "a listener has a port once it is started"
+        return int(self._server.sockets[0].getsockname()[1])
+
+    async def pause(self) -> None:
+        """Stop accepting connections and tell clients to reconnect. The sockets stay open for other processes."""
+        if self._server is not None:
+            self._server.pause()
+
+    async def resume(self) -> None:
+        """Accept connections again."""
+        if self._server is not None:
+            self._server.resume()
 
     def reload_certificate(self) -> None:
-        """Reload the certificate for new connections. Calls in progress continue.
+        """Reload the certificate for new connections. Existing connections stay open.
 
         Raises OSError, and changes nothing, if the certificate cannot be used.
         """
-        if self._sockets:
-            change = asyncio.get_running_loop().create_task(self._change(self._configured()), name="client port")
-            self._changes.add(change)
-            change.add_done_callback(self._changes.discard)
-
-    async def trust(self, authorities: Sequence[str]) -> None:
-        """Request client certificates, and accept those that one of these CAs (PEM) issued.
-
-        A client without a certificate is still served; a client with an untrusted one fails the handshake. May be
-        called before `start`. Raises OSError for an invalid CA certificate.
-        """
-        before, self._authorities = self._authorities, "\n".join(authorities).encode()
-        try:
-            configured = self._configured()
-        except OSError:
-            self._authorities = before
-            raise
-        if self._sockets:
-            await self._change(configured)
-
-    def takes(self, authority: str) -> bool:
-        """Return whether a CA certificate (PEM) can be used to verify client certificates."""
-        try:
-            self._configured(authority.encode())
-        except OSError:
-            return False
-        return True
+        if self._server is not None:
+            self._server.tls_context = self._create_tls_context()
 
     def close(self) -> None:
         """Stop accepting connections and tell clients to reconnect elsewhere. Calls in progress continue."""
-        for change in self._changes:
-            change.cancel()
-        for server in self._serving:
-            server.shutdown()
-        while self._sockets:
-            self._sockets.pop().close()
+        if self._socket_file is not None:
+            self._socket_file.unlink(missing_ok=True)
+            self._socket_file = None
+        if self._server is not None:
+            self._server.close()
 
     async def stop(self) -> None:
         """Close the listener and wait briefly for pending responses to be sent."""
         self.close()
-        if self._serving:
-            await asyncio.wait(list(self._serving.values()), timeout=FLUSH_S)
+        if self._server is not None:
+            await self._server.stop(FLUSH_S)
 
-    async def _change(self, configured: _Configured) -> None:
-        async with self._changing:
-            self._latest = configured
-            if not self._sockets or self._paused:
-                return
-            before = list(self._serving)
-            await self._start_server(*configured)
-            for server in before:
-                server.shutdown()
+    def _bind(self) -> list[socket.socket]:
+        if not isinstance(self._address, Path):
+            return bind_tcp(self._address)
+        bound = bind_unix(self._address, self._settings)
+        self._socket_file = self._address
+        return [bound]
 
-    async def _start_server(self, config: h2corn.Config, tls: _PreparedTls) -> None:
-        """Start a server the way h2corn's supervisor does, because `Server.serve` would write a banner into the log."""
-        server = h2corn.Server(self._app, config)
-        with contextlib.ExitStack() as undo:
-            files = []
-            for bound in self._sockets:
-                files.append(os.dup(bound.fileno()))
-                undo.callback(os.close, files[-1])
-            undo.pop_all()  # the server owns them from here on
-        serving = asyncio.create_task(server._serve_worker_fds(files, prepared_tls=tls), name="client port")  # noqa: SLF001
-        self._serving[server] = serving
-        serving.add_done_callback(lambda ended: self._ended(server, ended))
-        await server.wait_started()
-        self._accepting = server
-
-    def _ended(self, server: h2corn.Server, serving: asyncio.Task[None]) -> None:
-        """Restart the accepting server if it failed, as it does when the process runs out of file descriptors.
-
-        The new server uses the same sockets, even if earlier servers are still finishing their calls.
-        """
-        del self._serving[server]
-        error = None if serving.cancelled() else serving.exception()
-        if server is not self._accepting:
-            return
-        self._accepting = None
-        if error is None or not self._sockets:
-            return
-        log.error("client_port_failed", error=type(error).__name__)
-        change = asyncio.get_running_loop().create_task(self._restart_server(), name="client port")
-        self._changes.add(change)
-        change.add_done_callback(self._changes.discard)
-
-    async def _restart_server(self) -> None:
-        async with self._changing:
-            while self._accepting is None and not self._paused:
-                await asyncio.sleep(AGAIN_S)
-                with contextlib.suppress(OSError, RuntimeError):
-                    await self._start_server(*self._configured())
-        log.info("client_port_open_again")
-
-    def _configured(self, authorities: bytes | None = None) -> _Configured:
-        authorities = self._authorities if authorities is None else authorities
-        config = h2corn.Config(
-            certfile=self._cert_file,
-            keyfile=self._key_file,
-            ca_certs=Path("given below") if authorities else None,
-            cert_reqs="optional" if authorities else "none",
-            grpc=True,
-            lifespan="off",
-            access_log=False,
-            log_format="json",
-            date_header=True,  # Vault Agent computes the age of cached responses from it
-            limit_connections=connections_max(),
-            limit_concurrency=OPEN_MAX,
-            max_concurrent_streams=STREAMS_PER_CONNECTION_MAX,
-            limit_request_head_size=HEAD_BYTES_MAX,
-            h2_max_header_block_size=HEAD_BYTES_MAX,
-            h2_max_header_list_size=METADATA_BYTES_MAX,
-            h2_initial_stream_window_size=RECEIVED_BYTES_MAX,  # bounds unread input per stream
-            request_policies=(
-                h2corn.RequestPolicy(  # the gateways limit sizes, because only they know which calls stream
-                    path="/*",
-                    max_request_body_size=0,
-                    timeout_request_body_idle=STALL_S,
-                    h2_timeout_response_stall=STALL_S,
-                ),
-            ),
-            timeout_keep_alive=0.0,
-            timeout_graceful_shutdown=DRAIN_RENEWED_S,
-        )
-        material = TlsMaterial(
-            certificate=self._cert_file.read_bytes(),
-            private_key=self._key_file.read_bytes(),
-            client_ca=authorities or None,
-        )
-        return config, prepare_tls(config, material)
-
-
-def connections_max() -> int:
-    """Return the maximum number of client connections."""
-    files_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return CONNECTIONS_MAX if files_max == resource.RLIM_INFINITY else min(CONNECTIONS_MAX, files_max // 2)
-
-
-def _bind(address: tuple[str, int]) -> list[socket.socket]:
-    """Return listening sockets that no other process can share."""
-    host, port = address
-    addresses = {(family, where) for family, _, _, _, where in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
-    with contextlib.ExitStack() as undo:
-        sockets = [undo.enter_context(_listen(family, where)) for family, where in sorted(addresses)]
-        undo.pop_all()
-    return sockets
-
-
-def _listen(family: int, where: Any) -> socket.socket:
-    """Return a listening socket. Connections inherit its TCP keepalive settings, which detect dead peers."""
-    bound = socket.socket(family, socket.SOCK_STREAM)
-    try:
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        bound.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_IDLE_S)
-        bound.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
-        bound.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, KEEPALIVE_PROBES)
-        bound.bind(where)
-        bound.listen(BACKLOG)
-        bound.setblocking(False)
-    except OSError:
-        bound.close()
-        raise
-    return bound
+    def _create_tls_context(self) -> tls.Context | None:
+        return tls.create_context(self._settings, self._cert_file, self._key_file) if self._settings.uses_tls else None

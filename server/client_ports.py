@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from holdfast.gateways.asgi import App
+from holdfast.gateways.http.server import ConnectionLimit
 from holdfast.gateways.listener import Listener
-from holdfast.server.config import ConfigError, NodeConfig, binds, parse_address
+from holdfast.server.config import ConfigError, NodeConfig, client_listeners, parse_address
 
 
 class ClientPorts:
     """Serves an application on every client listener of a node. Listeners are named by the field of their address."""
 
     def __init__(self, config: NodeConfig, app: App) -> None:
-        files = {"cert_file": Path(config.api.tls.cert_file), "key_file": Path(config.api.tls.key_file)}
+        limit = ConnectionLimit()
         self._listeners = {
-            field: Listener(app, address=parse_address(bind), **files)
-            for field, bind in binds(config).items()
-            if field.startswith("api.")
+            field: Listener(
+                app,
+                address=Path(settings.socket_path) if settings.socket_path else parse_address(settings.bind),
+                cert_file=Path(settings.tls_cert_file),
+                key_file=Path(settings.tls_key_file),
+                settings=settings,
+                limit=limit,
+            )
+            for field, settings in client_listeners(config).items()
         }
-        self._asks_for_certificates = self._listeners.get("api.certificate_bind", self._listeners["api.bind"])
 
     async def start(self, inherited: Mapping[str, Sequence[int]] | None = None) -> None:
         """Start listening, or serve on the main process's `descriptors`. Raises ConfigError."""
@@ -49,14 +56,6 @@ class ClientPorts:
         for listener in self._listeners.values():
             listener.reload_certificate()
 
-    async def trust(self, authorities: Sequence[str]) -> None:
-        """Accept client certificates that one of these CAs (PEM) issued. Raises OSError."""
-        await self._asks_for_certificates.trust(authorities)
-
-    def takes(self, authority: str) -> bool:
-        """Return whether a CA certificate (PEM) can be used to verify client certificates."""
-        return self._asks_for_certificates.takes(authority)
-
     def close(self) -> None:
         """Stop accepting connections. Calls in progress continue."""
         for listener in self._listeners.values():
@@ -64,5 +63,4 @@ class ClientPorts:
 
     async def stop(self) -> None:
         """Close the listeners and wait briefly for pending responses to be sent."""
-        for listener in self._listeners.values():
-            await listener.stop()
+        await asyncio.gather(*(listener.stop() for listener in self._listeners.values()))

@@ -14,7 +14,7 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, is_expensive_value, loads
 from holdfast.core.pipeline import response_codec
-from holdfast.core.request import Consistency, Operation, Request, RequestId, Response
+from holdfast.core.request import AuditedHeader, Consistency, Operation, Request, RequestId, Response
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
 from holdfast.server import released_actions
 from holdfast.server.telemetry.metrics import Metrics
@@ -53,6 +53,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     ignore_unknown: bool = False
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
+    headers: tuple[AuditedHeader, ...] = ()
     leave: bool = False
 
     def __repr__(self) -> str:

@@ -69,7 +69,6 @@ from holdfast.server import identity, plugins
 from holdfast.server.audit import Auditing
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_ports import ClientPorts
-from holdfast.server.client_trust import ClientTrust
 from holdfast.server.config import (
     ConfigError,
     NodeConfig,
@@ -513,6 +512,7 @@ class Node:
             self._grpc_health,
         )
         gateways = Gateways(
+            get_settings=self._core.inspector.get_http_settings,
             grpc=GrpcGateway(self._interceptor, methods),
             vault=VaultGateway(self._interceptor, self._handle, snapshots, self._remote_leader_address),
             azure=AzureGateway(self._interceptor, self._handle, self._config.azure),
@@ -529,22 +529,6 @@ class Node:
         self._ports = ClientPorts(self._config, app)
         self._certificates.on_reload(self._ports.reload_certificates)
         self._attach_workers(app)
-        self._client_trust = ClientTrust(
-            self._consensus,
-            barrier=self._barrier,
-            methods=plugins.served(self._plugins, "auth"),
-            trust=self._trust_clients,
-            takes=self._ports.takes,
-            clock=self._runtime.monotonic,
-        )
-        self._raft.on_replaced(lambda _: self._client_trust.replaced())
-        self._loops.append(
-            self._leader_loop(
-                "client trust",
-                self._replication.unless_secondary(self._client_trust.step, shared=False),
-                rest=self._client_trust.rest,
-            )
-        )
         self._metrics_server = (
             MetricsServer(
                 address=parse_address(self._config.metrics.bind),
@@ -577,10 +561,6 @@ class Node:
         if (check_read := self._proposing.check_read) is not None:
             check_read(key)
         return self._raft.state.get(key)
-
-    async def _trust_clients(self, authorities: Sequence[str]) -> None:
-        await self._ports.trust(authorities)
-        self._workers.trust(authorities)
 
     async def _describe_calls(self) -> list[tuple[str, str, str, float]]:
         return [*self._interceptor.describe_calls(), *await self._workers.calls_in_progress()]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import importlib
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, cast
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.aws import AwsMethod
@@ -41,6 +41,7 @@ from holdfast.engines.totp import TotpEngine
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.server.config import ConfigError
+from holdfast.server.plugin_certificates import VerifyingMethod
 
 ENGINES: tuple[Callable[[], Engine], ...] = (
     lambda: KvEngine(Connections()),
@@ -99,7 +100,13 @@ def load(names: Sequence[str], hsm: Hsm | None = None) -> Sequence[Plugin]:
 
 def served(plugins: Sequence[Plugin], kind: str) -> Mapping[str, Engine]:
     """Return the engines of one kind ("secret" or "auth"), by type."""
-    return {plugin.type: plugin.engine for plugin in plugins if plugin.kind == kind}
+    return {
+        plugin.type: cast("Engine", VerifyingMethod(plugin.engine))
+        if kind == "auth" and not plugin.builtin
+        else plugin.engine
+        for plugin in plugins
+        if plugin.kind == kind
+    }
 
 
 def _load(name: str, where: str) -> Plugin:

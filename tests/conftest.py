@@ -74,9 +74,8 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 ENDED_S = 5.0
 """How long the tasks that a test leaves have to end once they are cancelled, in seconds."""
 
-_ENDLESS = ("h2corn", "grpc")
-"""Whose tasks may not end then: h2corn's server after a client that went away in the midst of a call, for which no node
-waits either; and calls of grpcio's client."""
+_ENDLESS = ("grpc",)
+"""The libraries whose tasks may not end then: calls of grpcio's client."""
 
 _unended: list[asyncio.Task[Any]] = []
 """These. The garbage collector would complain of them in the midst of another test, which would fail."""

@@ -9,6 +9,8 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
@@ -195,9 +197,45 @@ def _verify_chain(
         certificate.subject.public_bytes() in issuers for certificate in trusted
     ):  # avoids needless signature checks
         raise LoginRejected("the certificate does not chain to a CA of the role")
+    if presented.certificate.version is x509.Version.v1:
+        return _verify_version_1(trusted, presented.certificate, now)
     policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(8)
     policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
     return policy.build_client_verifier().verify(presented.certificate, presented.others).chain
+
+
+def _verify_version_1(
+    trusted: Sequence[x509.Certificate], certificate: x509.Certificate, now: datetime
+) -> Sequence[x509.Certificate]:
+    """Verify an X.509 version 1 certificate, which cryptography's verifier rejects. A CA of the role must have signed
+    it directly."""
+    if len(certificate.extensions) or not certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc:
+        raise verification.VerificationError
+    for authority in trusted:
+        if _may_issue_version_1(authority, now) and _has_signed(authority, certificate):
+            if not isinstance(certificate.signature_hash_algorithm, hashes.SHA256 | hashes.SHA384 | hashes.SHA512):
+                break
+            return certificate, authority
+    raise verification.VerificationError
+
+
+def _may_issue_version_1(authority: x509.Certificate, now: datetime) -> bool:
+    key = authority.public_key()
+    if not is_authority(authority) or (isinstance(key, rsa.RSAPublicKey) and key.key_size < 2048):
+        return False
+    for extension in authority.extensions:
+        match extension.value:
+            case x509.KeyUsage() as usage:
+                permitted = usage.key_cert_sign
+            case x509.ExtendedKeyUsage() as usages:
+                permitted = not _CLIENT.isdisjoint(usages)
+            case x509.BasicConstraints():
+                permitted = True
+            case other:  # name constraints and other critical extensions cannot be enforced here
+                permitted = not extension.critical and not isinstance(other, x509.NameConstraints)
+        if not permitted:
+            return False
+    return authority.not_valid_before_utc <= now <= authority.not_valid_after_utc
 
 
 def check(role: Role, presented: ClientCertificate) -> None:

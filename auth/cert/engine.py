@@ -164,7 +164,7 @@ class CertMethod:
         return _ROLES.diagnose(view)
 
     async def authorities(self, view: StorageView) -> Sequence[str]:
-        """Return the PEM certificates of all roles, which the TLS listener must trust."""
+        """Return the PEM certificates of all roles."""
         pems: dict[str, None] = {}
         for name in await _ROLES.names(view):
             role = await _ROLES.load(view, name)

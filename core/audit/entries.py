@@ -61,6 +61,8 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     time: RFC 3339, UTC.
     path: relative to the namespace.
     certificate: the serial number of the client certificate, if one was presented to an auth method.
+    remote_address: host:port. The line has the two parts in separate fields.
+    headers: the values of the audited request headers, by name.
     data: the hashed parameters. An event's data is in plaintext.
     error: the error's reason code, or "".
     response: the hashed response data.
@@ -80,6 +82,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     remote_address: str = ""
     forwarded_by: str = ""
     certificate: str = ""
+    headers: dict[str, list[str]] | None = None
     caller: AuditCaller = _ANONYMOUS
     data: Any = None
     error: str = ""
@@ -98,9 +101,8 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
             fields = {"time": self.time, "type": "event", "node_id": self.node_id}
             return _ENCODER.encode(fields | {"event": self.operation, "data": self.data})
         if not self.about:
-            self.about.append(
-                _ENCODER.encode(_request_fields(self, self.request_id, self.path, self.remote_address))[1:-1]
-            )
+            address = msgspec.Raw(encode_address(self.remote_address))
+            self.about.append(_ENCODER.encode(_request_fields(self, self.request_id, self.path, address))[1:-1])
         result = b""
         if kind == "response":
             if type(self.response) is Hashed and not self.lease_id and self.wrap_info is None:
@@ -144,6 +146,14 @@ AROUND_RESPONSE = b',"response":{"data":', b',"warnings":0}}'
 _Text = str | msgspec.Raw
 
 
+def encode_address(address: str) -> bytes:
+    """Encode host:port as the JSON value of `remote_address`, followed by the field `remote_port`, as in Vault."""
+    host, _, port = address.rpartition(":")
+    if not host or not port.isdecimal():
+        return _ENCODER.encode(address)
+    return b'%b,"remote_port":%d' % (_ENCODER.encode(host.strip("[]")), int(port))
+
+
 def _request_fields(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: _Text) -> dict[str, Any]:
     certificate = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
     return {
@@ -158,6 +168,7 @@ def _request_fields(entry: AuditEntry, request_id: _Text, path: _Text, remote_ad
             "remote_address": remote_address,
             "forwarded_from": entry.forwarded_by,
             **certificate,
+            **({"headers": entry.headers} if entry.headers else {}),
         },
     }
 

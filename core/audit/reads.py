@@ -10,8 +10,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.audit.entries import AROUND_RESPONSE, AuditEntry, Hashed, start_of
-from holdfast.core.audit.trail import AuditContext, hashed, response_fields, serial_number
+from holdfast.core.audit.entries import AROUND_RESPONSE, AuditEntry, Hashed, encode_address, start_of
+from holdfast.core.audit.trail import AuditContext, describe_headers, hashed, response_fields, serial_number
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError
 
@@ -56,6 +56,7 @@ class ReadLines:
             namespace_path.scope,
             request.forwarded_by,
             request.certificates,
+            request.headers and (hasher, request.headers),
             request.id,
             request.remote_address,
         )
@@ -94,7 +95,7 @@ class ReadLines:
         self._like = like
         start, after_id, after_path, end = self._around
         self._before_path = b"".join((start, _json(request.id), after_id))
-        self._after_path = b"".join((after_path, _json(request.remote_address), end))
+        self._after_path = b"".join((after_path, encode_address(request.remote_address), end))
 
     def _entry(self, context: AuditContext, request: Request) -> AuditEntry:
         assert context.audit_caller is not None, "set whenever there is a hasher"
@@ -108,6 +109,7 @@ class ReadLines:
             node_id=self._node_id,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
+            headers=describe_headers(context.hasher, request.headers) if context.hasher else None,
             caller=context.audit_caller,
             data={},
         )

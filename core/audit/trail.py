@@ -19,7 +19,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.request import Request, Response, StoredJson
+from holdfast.core.request import AuditedHeader, Request, Response, StoredJson
 from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
@@ -288,6 +288,7 @@ class AuditTrail:
             remote_address=request.remote_address,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
+            headers=describe_headers(hasher, request.headers) if request.headers else None,
             caller=self._caller(hasher, self.issued_token if response is not None else None),
             data=self._hashed_data[0],
             error="" if error is None else error.reason,
@@ -323,6 +324,14 @@ def describe_caller(
         entity_id=entry.entity_id,
         identity_policies=identity_policies,
     )
+
+
+def describe_headers(hasher: Hasher, headers: Sequence[AuditedHeader]) -> dict[str, list[str]]:
+    """Group the audited request headers by name, and hash the values that are configured to be hashed."""
+    described: dict[str, list[str]] = {}
+    for name, value, is_hashed in headers:
+        described.setdefault(name, []).append(hasher.hash(value) if is_hashed else value)
+    return described
 
 
 class _Prehashed(dict[str, Any]):

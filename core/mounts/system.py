@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
 from holdfast.core.mounts.engine import MountsEngine
 from holdfast.core.mounts.router import SystemMount
@@ -37,4 +38,5 @@ def system_mounts(
         SystemMount("auth/token/", TokenEngine(batch, methods), tokens_prefix),
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),
+        *http_settings_mounts(),
     ]

@@ -79,6 +79,13 @@ class Committer:
         """Begin a transaction on the local state. Raises Sealed."""
         return Transaction(self._consensus, self._gate(), self._cache)
 
+    async def read_parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
+        """Return `Transaction.parsed` of the local state, without creating a transaction if the result is cached."""
+        if (cached := self._cache.find((path, parse))) is None:
+            return await self.transaction().parsed(path, parse)
+        value: T = cached.value
+        return value
+
     async def current(self, call: Call, evaluate: Step[T], begun: Transaction | None = None) -> T:
         """Evaluate until the step has read a consistent snapshot. Results and errors from a torn read are discarded.
 

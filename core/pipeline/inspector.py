@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from holdfast.core.http_settings import DEFAULT_SETTINGS, SETTINGS_PATH, HttpSettings, decode_settings
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.admission import Admission
@@ -32,6 +33,13 @@ class Inspector:
         except HoldfastError:
             return False
         return True
+
+    async def get_http_settings(self) -> HttpSettings:
+        """Return the settings for CORS and audited headers; the defaults while the node is sealed."""
+        try:
+            return await self._committer.read_parsed(SETTINGS_PATH, decode_settings)
+        except HoldfastError:
+            return DEFAULT_SETTINGS
 
     async def route(self, request: Request) -> str:
         """Return a request's path in a form that may be logged, such as `kv:data/{path...}`; empty if unknown. It

@@ -191,9 +191,10 @@ class TakesCertificates(Protocol):
     """An auth method that authenticates TLS client certificates."""
 
     async def authorities(self, view: StorageView) -> Sequence[str]:
-        """Return the PEM CA certificates that the listener must accept.
+        """Return the PEM CA certificates that the method trusts.
 
-        Other client certificates fail the handshake.
+        A plug-in finds a client certificate in `ctx.certificates` only if it chains to one of these. A built-in
+        method gets the certificate unverified.
         """
         ...
 

@@ -5,13 +5,15 @@ The parsers raise InvalidArgument, which names the field and never quotes its va
 
 from __future__ import annotations
 
+import math
 import re
+from contextvars import ContextVar
 from typing import Any
 
 import msgspec
 
 from holdfast.core.plugin import Duration
-from holdfast.core.request import Consistency, Operation, Request, RequestId, Response
+from holdfast.core.request import AuditedHeader, Consistency, Operation, Request, RequestId, Response
 from holdfast.gateways.common.limits import TIMEOUT_S_DEFAULT, TIMEOUT_S_MAX, TIMEOUT_S_MIN, TOKEN_BYTES_MAX
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -19,6 +21,12 @@ _REQUEST_ID_FORM = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})")
 _AGE_FORM = re.compile(r"[0-9]{1,15}")
 _DURATION = Duration("The TTL of the wrapping token.")
 _TOKEN_FORM = re.compile(r"[!-~]+")
+
+LISTENER_TIMEOUT_S = ContextVar("listener_timeout_s", default=math.inf)
+"""The `max_request_duration` of the listener that received the current request."""
+
+AUDITED_HEADERS = ContextVar[tuple[AuditedHeader, ...]]("audited_headers", default=())
+"""The headers of the current request that the audit log records."""
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,7 +36,7 @@ class Call(msgspec.Struct, frozen=True, kw_only=True):
     timeout_s: the time remaining until the caller's deadline.
     wrap_ttl_s: the TTL for response wrapping, in seconds; 0 for no wrapping.
     mfa: MFA credentials, each `METHOD:CODE`.
-    certificates: the client's TLS certificate chain in PEM, leaf first; empty if it presented none.
+    certificates: the client's unverified TLS certificate chain in PEM, leaf first; empty if it presented none.
     """
 
     id: str
@@ -70,6 +78,7 @@ def request_of(
         timeout_s=call.timeout_s,
         wrap_ttl_s=call.wrap_ttl_s,
         mfa=call.mfa,
+        headers=AUDITED_HEADERS.get(),
         needs=needs,
         lenient=lenient,
         as_stored=as_stored,

@@ -19,7 +19,7 @@ import structlog
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.gateways.asgi import Event, Receive, Send
-from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.call import LISTENER_TIMEOUT_S, Call
 from holdfast.gateways.common.limits import (
     ANSWER_BYTES_KEPT,
     INCOMING_BYTES_MAX,
@@ -217,6 +217,8 @@ class Interceptor:
             call = read(source, call_id)
             if call.wrap_ttl_s and not entry.wraps:
                 raise _not_wrapped()
+            if call.timeout_s > LISTENER_TIMEOUT_S.get():
+                call = msgspec.structs.replace(call, timeout_s=LISTENER_TIMEOUT_S.get())
             ends_at = started + (call.timeout_s if entry.stream_s is None else entry.stream_s)
             self._running[task] = ends_at, started, entry, call
             if not self._sweeping:

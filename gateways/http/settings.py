@@ -18,6 +18,18 @@ UNIX_PREFIX = "unix:"
 TlsVersion = Literal["tls12", "tls13"]
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
+CIPHER_SUITES = {
+    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256": "ECDHE-ECDSA-AES128-GCM-SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256": "ECDHE-RSA-AES128-GCM-SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "ECDHE-ECDSA-AES256-GCM-SHA384",
+    "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384": "ECDHE-RSA-AES256-GCM-SHA384",
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-ECDSA-CHACHA20-POLY1305",
+    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-RSA-CHACHA20-POLY1305",
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "ECDHE-ECDSA-CHACHA20-POLY1305",  # Vault's older names
+    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "ECDHE-RSA-CHACHA20-POLY1305",
+}
+"""The supported TLS 1.2 cipher suites: OpenSSL's name by IANA name. All are forward-secret and authenticated."""
+
 _STATUS_PATTERN = re.compile(r"default|[1-5](xx|[0-9]{2})")
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(r"[\t\x20-\x7e]*")
@@ -42,8 +54,8 @@ class ListenerSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     tls_client_ca_file: str = ""
     x_forwarded_for_authorized_addrs: tuple[str, ...] = ()
     x_forwarded_for_hop_skips: Annotated[int, msgspec.Meta(ge=0)] = 0
-    x_forwarded_for_reject_not_authorized: bool = True
-    x_forwarded_for_reject_not_present: bool = True
+    x_forwarded_for_reject_not_authorized: bool = False
+    x_forwarded_for_reject_not_present: bool = False
     proxy_protocol_behavior: Literal["use_always", "allow_authorized", "deny_unauthorized"] | None = None
     proxy_protocol_authorized_addrs: tuple[str, ...] = ()
     max_request_size: str | int | None = None
@@ -63,6 +75,11 @@ class ListenerSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     def uses_tls(self) -> bool:
         """Whether the listener accepts TLS connections."""
         return not self.tls_disable and self.socket_path is None
+
+    @property
+    def cipher_suites(self) -> list[str]:
+        """The TLS 1.2 cipher suites to offer: those in `tls_cipher_suites` that are supported, or else all."""
+        return [name for name in self.tls_cipher_suites if name in CIPHER_SUITES] or list(CIPHER_SUITES)
 
     @property
     def request_bytes_max(self) -> int | None:
@@ -107,6 +124,9 @@ def _find_tls_problems(settings: ListenerSettings) -> Iterator[tuple[str, str]]:
         yield "tls_optional", "is for development mode only; add a second listener with tls_disable instead"
     if settings.tls_min_version > settings.tls_max_version:
         yield "tls_max_version", "must not be lower than tls_min_version"
+    suites = settings.tls_cipher_suites
+    if suites and settings.tls_min_version == "tls12" and CIPHER_SUITES.keys().isdisjoint(suites):
+        yield "tls_cipher_suites", f"must include a supported TLS 1.2 suite: {', '.join(CIPHER_SUITES)}"
     if settings.tls_require_and_verify_client_cert:
         field = "tls_require_and_verify_client_cert"
         if not settings.uses_tls or settings.tls_disable_client_certs:

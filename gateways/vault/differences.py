@@ -48,6 +48,8 @@ def with_token(path: str, response: Response, request: Mapping[str, Any], own: s
 
     asked: the request's parameters. own: the caller's token.
     """
+    if "auth/token/" not in path:
+        return response
     token = request.get("token") or own
     if path.endswith(_LOOKUPS) and response.data is not None:
         return msgspec.structs.replace(response, data={"id": token, **response.data})
@@ -70,9 +72,7 @@ def versioned_path_hint(operation: str) -> str:
 
 
 _UNSUPPORTED: Mapping[str, str] = {
-    "sys/config/auditing": "Holdfast's audit log does not record headers",
     "sys/config/control-group": "set how long a request waits for approval in its policy, as the ttl of control_group",
-    "sys/config/cors": "Holdfast does not support CORS: put a proxy that does in front of it",
     "sys/config/reload": "send SIGHUP to the node to reload its certificates; other settings are read at startup",
     "sys/config/ui": "Holdfast has no web interface",
     "sys/experiments": "Holdfast has no experiments",

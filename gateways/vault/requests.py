@@ -55,6 +55,7 @@ _HEADERS = {
     b"x-holdfast-request-age-ms": "request_age",
     b"x-holdfast-consistency": "consistency",
 }
+_OPTIONAL_METADATA = frozenset(_HEADERS.values()) - {"token", "content_type", "accept", "stay"}
 
 
 class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -86,6 +87,9 @@ def headers_of(raw: Sequence[tuple[bytes, bytes]]) -> dict[str, str]:
 def call_of(call_id: str, headers: Mapping[str, str], *, remote_address: str, certificates: tuple[str, ...]) -> Call:
     """Parse the call's metadata. Raises InvalidArgument, which names the header and never quotes it."""
     token = headers.get("token", "")
+    if _OPTIONAL_METADATA.isdisjoint(headers):  # as in most requests
+        token = token_of(token.strip(), "X-Vault-Token")
+        return Call(id=call_id, token=token, remote_address=remote_address, certificates=certificates)
     scheme, _, bearer = headers.get("authorization", "").partition(" ")
     if not token and scheme.lower() == "bearer":
         token = bearer
@@ -108,6 +112,8 @@ def parse_request(
     method: str, path: str, query: bytes, content_type: str, body: bytes, accept: str = "*/*"
 ) -> VaultRequest:
     """Parse the operation, path and parameters. Raises InvalidArgument, and Unimplemented for an unknown method."""
+    if method == "GET" and not query and path != _METRICS:  # a plain read
+        return VaultRequest(operation=Operation.READ, path=path, data={})
     operation = _OPERATIONS.get(method)
     if operation is None:
         raise Unimplemented("the HTTP method is not supported: use GET, LIST, POST, PUT, PATCH or DELETE")

@@ -8,7 +8,7 @@ import dataclasses
 import logging
 import mmap
 import os
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -73,7 +73,6 @@ class Supervisor:
         self._unsealed = asyncio.Event()
         self._readiness_changed = asyncio.Event()
         self._stopped = False
-        self._authorities: Sequence[str] = ()
         self._hints: NodeHints | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -142,11 +141,6 @@ class Supervisor:
     def reload_certificates(self) -> None:
         """Have the workers reload the certificate files."""
         self._broadcast("reload_certificates")
-
-    def trust(self, authorities: Sequence[str]) -> None:
-        """Have the workers accept client certificates from these CAs."""
-        self._authorities = authorities
-        self._broadcast("trust", authorities)
 
     async def collect_metrics(self) -> None:
         """Update `metrics` from the workers that respond."""
@@ -232,7 +226,6 @@ class Supervisor:
         serve_relayed(worker.link, self._app)
         self._hints = None
         self._send_hints()
-        worker.link.notify("trust", self._authorities)
 
     def _ready(self, worker: WorkerProcess) -> None:
         worker.mark_ready()

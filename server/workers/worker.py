@@ -7,7 +7,7 @@ import logging
 import mmap
 import os
 import socket
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any, NoReturn, cast
@@ -110,12 +110,10 @@ class Worker:
         self._ports = ClientPorts(config, self._serve_call)
         self._hints = NodeHints(accepts_batches=False, leader_address="", log_levels={})
         self._outage_due_s = float("-inf")
-        self._tasks: set[asyncio.Task[None]] = set()
         self._dismissed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         link.handlers |= {
             "ping": self._ping,
             "hints": self._adopt_hints,
-            "trust": lambda authorities: self._spawn(self._trust(authorities)),
             "reload_certificates": self._reload_certificates,
             "metrics": lambda: snapshot(self._metrics.families()),
             "calls": self._interceptor.describe_calls,
@@ -133,6 +131,7 @@ class Worker:
         }
         self._methods = {path: method for path, method in methods.items() if method.entry.stream_s is None}
         gateways = Gateways(
+            get_settings=core.get_http_settings,
             grpc=GrpcGateway(interceptor, self._methods),
             vault=VaultGateway(
                 interceptor, core.handle, cast("SnapshotStreams", None), lambda: self._hints.leader_address
@@ -162,8 +161,6 @@ class Worker:
     async def serve(self) -> None:
         """Get the keys and accept connections. When dismissed, finish the calls in progress and the audit chains."""
         await self._link.call("connect")
-        if self._tasks:  # the trusted client CAs
-            await asyncio.wait(self._tasks)
         await self._ports.start(self._assignment.sockets)
         settle_garbage_collector()
         GarbageCollector(cache_bytes(self._assignment.config)).start()
@@ -193,13 +190,6 @@ class Worker:
         for name in before.log_levels.keys() | self._hints.log_levels.keys():
             logging.getLogger(name).setLevel(self._hints.log_levels.get(name, logging.NOTSET))
 
-    async def _trust(self, authorities: Sequence[str]) -> None:
-        try:
-            await self._ports.trust(authorities)
-        except OSError:  # exit, so that no client is admitted by a CA that was removed
-            log.exception("worker_cannot_serve", worker=self._assignment.number)
-            self._stop(0.0)
-
     def _reload_certificates(self) -> None:
         try:
             self._ports.reload_certificates()
@@ -210,8 +200,3 @@ class Worker:
         if self._runtime.monotonic() >= self._outage_due_s:
             self._outage_due_s = self._runtime.monotonic() + AUDIT_OUTAGE_EVERY_S
             self._link.notify("audit_outage")
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

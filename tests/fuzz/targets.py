@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import json
 import urllib.parse
@@ -9,6 +10,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 
 from fuzz.fuzzer import Shape, Target
+from structlog.testing import capture_logs
+from support import http_rig
 
 from holdfast.auth.aws import signed_message
 from holdfast.client import policy_format
@@ -30,6 +33,8 @@ from holdfast.gateways.aws import signature
 from holdfast.gateways.azure import requests as azure_requests
 from holdfast.gateways.common import forms
 from holdfast.gateways.grpc import frames as grpc_frames
+from holdfast.gateways.http import addresses, header_compression
+from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.vault import errors as vault_refusals
 from holdfast.gateways.vault import requests as vault_requests
 from holdfast.proto.errors import HoldfastError, InvalidArgument, Unauthenticated, Unimplemented
@@ -102,6 +107,43 @@ def _read_grpc_frames(data: bytes) -> None:
             pass
 
     assert next(read().__await__(), None) is None, "nothing in it waits"
+
+
+def _serve_connection(data: bytes) -> None:
+    """Deliver the bytes of a whole connection. Neither a callback nor a request may fail, and no task may remain."""
+    failures: list[object] = []
+
+    async def serve() -> None:
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
+        async with http_rig.connect(proxy_protocol_behavior="use_always") as wire:
+            await wire.send(data, 4096)
+        await wire.settle()
+        failures.extend(wire.connection.server.tasks)
+
+    with capture_logs() as logs:
+        asyncio.run(serve())
+    assert not failures
+    assert all(line["log_level"] == "debug" for line in logs), logs
+
+
+def _resolve_forwarded_for(data: bytes) -> None:
+    settings = ListenerSettings(bind="", x_forwarded_for_authorized_addrs=("127.0.0.1",))
+    addresses.ForwardedFor(settings).resolve(http_rig.PEER, [(b"x-forwarded-for", data)])
+
+
+_HTTP1_CHUNKED = b"POST /a?b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
+_HTTP2_FRAMES = (
+    http_rig.Frame(http_rig.SETTINGS, 0, 0, b"\0\1\0\0\0\0\0\4\0\0\0\5"),
+    http_rig.Frame(http_rig.HEADERS, 0x28, 3, b"\1\0\0\0\1\7\x83\x86\0"),
+    http_rig.Frame(http_rig.CONTINUATION, 4, 3, b"\x44\2/a"),
+    http_rig.Frame(http_rig.DATA, 8, 3, b"\1body\0"),
+    http_rig.Frame(http_rig.HEADERS, 5, 3, b"\0\1a\1b"),
+    http_rig.Frame(http_rig.WINDOW_UPDATE, 0, 3, b"\0\0\1\0"),
+    http_rig.Frame(http_rig.PING, 0, 0, bytes(8)),
+    http_rig.Frame(http_rig.RST_STREAM, 0, 1, bytes(4)),
+    http_rig.Frame(http_rig.GOAWAY, 0, 0, bytes(8)),
+)
+_HTTP2_OPEN = http_rig.HTTP2_START + http_rig.request_frame(1, ("content-length", "999999"), flags=0)
 
 
 def _read_peer_frames(data: bytes) -> None:
@@ -295,6 +337,41 @@ TARGETS = (
         2,
         (Shape(b"", grpc_frames.frame()), Shape(b"\0\0\x10\0\0", b"a")),
     ),
+    Target(
+        "http1",
+        _serve_connection,
+        (),
+        (
+            _HTTP1_CHUNKED + b"3;a=b\r\none\r\n0\r\nA: b\r\n\r\nLIST http://a/%41 HTTP/1.0\r\n\r\n",
+            b"PUT / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nConnection: close\r\nContent-Length: 1\r\n\r\nx",
+        ),
+        12,
+        (Shape(_HTTP1_CHUNKED, b"1\r\na\r\n"), Shape(b"", b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")),
+    ),
+    Target(
+        "http2",
+        _serve_connection,
+        (),
+        (_HTTP2_OPEN + b"".join(frame.encode() for frame in _HTTP2_FRAMES),),
+        12,
+        (Shape(_HTTP2_OPEN, http_rig.Frame(http_rig.DATA, 0, 1, b"a").encode()),),
+    ),
+    Target(
+        "hpack",
+        lambda data: header_compression.Decoder().decode(data),
+        (header_compression.CompressionError,),
+        (bytes.fromhex("3fe11f828684418cf1e3c2e5f23a6ba0ab90f4ffbe400161016210016100"),),
+        10,
+        (Shape(b"", b"\x41\0"), Shape(b"", b"\x82"), Shape(b"", b"\x20")),
+    ),
+    Target(
+        "proxy-protocol",
+        addresses.parse_proxy_header,
+        (ValueError,),
+        (b"PROXY TCP6 ::1 ::2 1 2\r\n", b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + bytes(12)),
+        1,
+    ),
+    Target("x-forwarded-for", _resolve_forwarded_for, _INVALID, (b"1.2.3.4, [::1%a]:1", b"1.2.3.4:5"), 1),
     Target(
         "peer-frames",
         _read_peer_frames,

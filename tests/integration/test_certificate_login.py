@@ -76,7 +76,7 @@ def test_clients_of_vault_log_in_as_they_do_there(running: Running, holdfast: Ho
     assert "web" in printed.stdout
 
 
-def test_with_a_port_for_certificates_the_other_one_takes_every_client(tmp_path: Path) -> None:
+def test_with_a_port_for_certificates_the_main_port_requests_none(tmp_path: Path) -> None:
     [port] = free_ports(1)
 
     def two_ports(cluster: LocalCluster) -> None:
@@ -95,4 +95,6 @@ def test_with_a_port_for_certificates_the_other_one_takes_every_client(tmp_path:
         (folder := tmp_path / "other").mkdir()
         stranger = kept(Authority("Another CA").issue(), folder)
         assert holdfast("secrets list", **stranger)
-        assert holdfast.run("secrets list", **stranger, HOLDFAST_ADDR=here["HOLDFAST_ADDR"]).code == 2
+        assert holdfast("secrets list", **stranger, HOLDFAST_ADDR=here["HOLDFAST_ADDR"])
+        main_port = here | {"HOLDFAST_ADDR": running.cluster.addresses[0]}
+        assert holdfast.run(login, **main_port).code == 2

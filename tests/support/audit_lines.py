@@ -6,6 +6,7 @@ import json
 
 from holdfast.core.audit import AuditEntry
 from holdfast.core.audit.entries import audit_caller
+from holdfast.gateways.common.call import address_of
 
 
 def entry_of(line: bytes) -> AuditEntry:
@@ -25,7 +26,10 @@ def entry_of(line: bytes) -> AuditEntry:
         namespace_id=request["namespace"]["id"],
         namespace_path=request["namespace"]["path"],
         node_id=said["node_id"],
-        remote_address=request["remote_address"],
+        remote_address=address_of((request["remote_address"], request["remote_port"]))
+        if "remote_port" in request
+        else request["remote_address"],
+        headers=request.get("headers"),
         forwarded_by=request["forwarded_from"],
         certificate=request.get("client_certificate_serial_number", ""),
         caller=audit_caller(

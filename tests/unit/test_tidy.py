@@ -38,7 +38,7 @@ def test_every_module_says_what_it_is_for() -> None:
 
 
 def test_only_the_named_drivers_import_the_dangerous_libraries() -> None:
-    owners = {"rocksdict": "storage/rocksdb.py", "pysyncobj": "cluster/raft/", "h2corn": "gateways/listener.py"}
+    owners = {"rocksdict": "storage/rocksdb.py", "pysyncobj": "cluster/raft/", "OpenSSL": "gateways/http/tls.py"}
     for library, owner in owners.items():
         pattern = re.compile(rf"^\s*(import|from)\s+{library}\b", re.MULTILINE)
         for path in sources():

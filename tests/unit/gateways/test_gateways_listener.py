@@ -1,22 +1,21 @@
 """The client port: connections, certificates and its end, over the real server."""
 
 import asyncio
-import os
 import resource
 import socket
 import ssl
 import struct
 from pathlib import Path
 
-import grpc
 import pytest
+from structlog.testing import capture_logs
 from support.gateway import Served, served
 
-from holdfast.gateways import listener
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.limits import METADATA_BYTES_MAX, RECEIVED_BYTES_MAX
 from holdfast.gateways.grpc.rpc import methods_of, rpc
-from holdfast.gateways.listener import connections_max
+from holdfast.gateways.http import server
+from holdfast.gateways.http.server import connections_max
 from holdfast.proto.v1 import replica_pb2 as pb
 from holdfast.server.pki import create_ca, issue_node, renew_node
 
@@ -40,7 +39,7 @@ async def connected(front: Served, protocol: str) -> tuple[asyncio.StreamReader,
 async def test_a_connection_above_the_limit_waits_for_the_place_of_one_that_ends(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(listener, "CONNECTIONS_MAX", 3)
+    monkeypatch.setattr(server, "CONNECTIONS_MAX", 3)
     async with asyncio.timeout(60), served(tmp_path, {}) as front:
         opened = [await connected(front, "http/1.1") for _ in range(3)]
         waiting = asyncio.create_task(connected(front, "http/1.1"))
@@ -52,40 +51,24 @@ async def test_a_connection_above_the_limit_waits_for_the_place_of_one_that_ends
 
 
 async def test_the_port_is_served_again_after_the_process_could_open_no_more_files(tmp_path: Path) -> None:
-    held = asyncio.Event()
-
-    class Held:
-        @rpc
-        async def ReplicaState(self, message: pb.ReplicaStateRequest, call: Call) -> pb.ReplicaStateResponse:
-            held.set()
-            await asyncio.Event().wait()
-            raise AssertionError
-
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    methods = methods_of(SERVICE, Held())
-    async with asyncio.timeout(60), served(tmp_path, methods) as front, front.channel() as channel:
-        # An earlier server goes on with its call after a renewal, and takes no connection.
-        call = asyncio.ensure_future(channel.unary_unary(PATH)(b""))
-        await held.wait()
-        await front.listener._change(front.listener._configured())
-        assert len(front.listener._serving) == 2
-        accepting = front.listener._serving[front.listener._accepting]
-
+    async with asyncio.timeout(60), served(tmp_path, {}) as front:
         clients = [socket.socket() for _ in range(3)]
         for client in clients:
             client.setblocking(False)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/proc/self/fd")) - 1, hard))
+        resource.setrlimit(resource.RLIMIT_NOFILE, (0, hard))
         try:
-            for client in clients:
-                await asyncio.get_running_loop().sock_connect(client, ("127.0.0.1", front.listener.port))
-            await asyncio.wait([accepting])
+            with capture_logs() as logs:
+                for client in clients:
+                    await asyncio.get_running_loop().sock_connect(client, ("127.0.0.1", front.listener.port))
+                while "client_port_failed" not in [line["event"] for line in logs]:  # noqa: ASYNC110
+                    await asyncio.sleep(0)
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
             for client in clients:
                 client.close()
         _, writer = await connected(front, "h2")
         writer.close()
-        call.cancel()
 
 
 async def test_little_is_held_of_a_call_that_has_only_begun(tmp_path: Path) -> None:
@@ -123,15 +106,14 @@ async def test_a_renewed_certificate_is_shown_to_new_connections_and_no_call_is_
         assert await ask(b"") == ANSWER
         renew_node(tmp_path, "node-1")
         front.listener.reload_certificate()
-        while await shown(front) == first:
-            assert await ask(b"") == ANSWER
+        assert await shown(front) != first
         assert [await ask(b"") for _ in range(20)] == [ANSWER] * 20
         assert not slow.done()
         held.set()
         assert await slow == ANSWER
 
 
-def test_client_certificates_are_handed_on_from_authorities_that_are_trusted_while_serving(tmp_path: Path) -> None:
+def test_a_grpc_call_carries_the_client_certificate_if_there_is_one(tmp_path: Path) -> None:
     class Teller:
         @rpc
         async def ReplicaState(self, message: pb.ReplicaStateRequest, call: Call) -> pb.ReplicaStateResponse:
@@ -146,21 +128,12 @@ def test_client_certificates_are_handed_on_from_authorities_that_are_trusted_whi
         ours, theirs = tmp_path / "ours", tmp_path / "theirs"
         for folder in (ours, theirs):
             folder.mkdir(mode=0o700)
-        authority = create_ca(theirs, "others").cert_file.read_text()
+        create_ca(theirs, "others")
         leaf = issue_node(theirs, "node-1").cert_file.read_text()
         async with asyncio.timeout(60), served(ours, methods_of(SERVICE, Teller())) as front:
-            assert await told(front, theirs) == "", "nobody is asked for a certificate before one is trusted"
-            await front.listener.trust([authority])
-            while not (certificates := await told(front, theirs)):
-                pass
-            assert certificates.strip() == leaf.strip()
-            with pytest.raises(grpc.aio.AioRpcError):
-                await told(front, ours)
+            assert (await told(front, theirs)).strip() == leaf.strip()
             async with front.channel() as channel:
-                assert await channel.unary_unary(PATH)(b"") == b"", "who has none is served"
-            with pytest.raises(OSError, match="no certificates"):
-                await front.listener.trust(["none"])
-            assert await told(front, theirs) == certificates
+                assert await channel.unary_unary(PATH)(b"") == b""
 
     asyncio.run(main())
 

@@ -75,7 +75,7 @@ def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
     assert answer(Response(data={"version": "mine"}))[1]["data"] == {"version": "mine"}
 
 
-@pytest.mark.parametrize("path", ["sys/raw", "sys/raw/core/keyring", "sys/config/cors", "sys/mfa/method/totp/x"])
+@pytest.mark.parametrize("path", ["sys/raw", "sys/raw/core/keyring", "sys/config/ui", "sys/mfa/method/totp/x"])
 def test_what_vault_has_and_holdfast_lacks_is_explained(path) -> None:
     assert explain_unsupported(path).startswith("this path is not supported: ")
     assert not explain_unsupported("sys/rawer")

@@ -1,0 +1,347 @@
+"""One client connection: the PROXY header, the TLS handshake, the choice of HTTP version, and backpressure."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import socket
+import struct
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, cast
+
+import structlog
+
+from holdfast.gateways.http.addresses import Client, is_within, parse_proxy_header
+from holdfast.gateways.http.http1 import Http1, encode_error
+from holdfast.gateways.http.http2 import PREFACE, Http2
+from holdfast.gateways.http.tls import HANDSHAKE_RECORD, TlsError, TlsSession
+
+if TYPE_CHECKING:
+    from holdfast.gateways.http.server import Server
+
+TURN_BYTES = 64 * 1024
+"""How many bytes of one connection are processed per event loop iteration, so that no client can block the loop."""
+
+HEAD_TIMEOUT_S = 30.0
+"""How long a client may take for the TLS handshake, and for the head of an HTTP/1 request."""
+
+LINGER_S = 5.0
+"""How long a closing connection discards input. Closing a socket with unread input would destroy the last response."""
+
+PLAIN_HTTP_MESSAGE = "Client sent an HTTP request to an HTTPS server. Use an https:// address."
+UNEXPECTED_PROXY_MESSAGE = "this listener does not accept the PROXY protocol; set proxy_protocol_behavior"
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+class Connection(asyncio.Protocol):
+    """Passes a connection's plaintext to HTTP/1 or HTTP/2, and sends their output.
+
+    client: None on a Unix socket.
+    deadline: the event loop time at which the connection expires; see `check_deadlines`.
+    write_blocked: whether output is waiting for the client to read.
+    """
+
+    def __init__(self, server: Server, client: Client | None) -> None:
+        self.server = server
+        self.client = client
+        self.scheme = "http"
+        self.extensions: dict[str, Any] = {"http.response.trailers": {}}
+        self.deadline = server.loop.time() + HEAD_TIMEOUT_S
+        self.write_blocked = self.closed = False
+        self._write_deadline = math.inf
+        self._tls: TlsSession | None = None
+        self._http: Http1 | Http2 | None = None
+        self._process: Callable[[bytes], None] = self._read_preamble
+        self._undecided = b""
+        """The first bytes of the connection or of its plaintext, while they are too few to identify the protocol."""
+        self._backlog = b""
+        self._holds: set[str] = set()
+        self._eof = self._reading_paused = self._flush_scheduled = self._shutting_down = False
+        self._output: list[bytes] = []
+        self._output_bytes = 0
+
+    # Input
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Register the connection."""
+        self._transport = cast("asyncio.Transport", transport)
+        self.server.add(self)
+
+    def data_received(self, data: bytes) -> None:
+        """Process received bytes, or defer them while the connection is held or has had its turn."""
+        if self.closed:
+            return
+        if self._holds or self._backlog or len(data) > TURN_BYTES:
+            self._backlog += data
+            self._reading_paused = True
+            self._transport.pause_reading()
+            self._process_backlog()
+        else:
+            self._process(data)
+
+    def eof_received(self) -> bool:
+        """Close the connection, unless a response to the client's last request is still to be sent."""
+        self._eof = True
+        if self.closed:
+            return False
+        if not self._holds:
+            self._handle_eof()
+        return True
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
+        """Cancel the connection's requests and unregister it."""
+        self._mark_closed()
+        self.server.remove(self)
+
+    def hold(self, reason: str) -> None:
+        """Stop processing input until `release` is called with the same reason."""
+        self._holds.add(reason)
+
+    def release(self, reason: str) -> None:
+        """Undo `hold`."""
+        if reason in self._holds:
+            self._holds.remove(reason)
+            if self._reading_paused or self._eof:
+                self.server.loop.call_soon(self._process_backlog)
+
+    def _process_backlog(self) -> None:
+        if self._holds or self.closed:
+            return
+        if self._backlog:
+            data, self._backlog = self._backlog[:TURN_BYTES], self._backlog[TURN_BYTES:]
+            self.server.loop.call_soon(self._process_backlog)
+            self._process(data)
+        elif self._eof:
+            self._handle_eof()
+        else:
+            self._resume_reading()
+
+    def _resume_reading(self) -> None:
+        if self._reading_paused:
+            self._reading_paused = False
+            self._transport.resume_reading()
+
+    def _handle_eof(self) -> None:
+        if self._http is None or not self._http.survives_eof():
+            self.close(linger=False)
+
+    def _read_preamble(self, data: bytes) -> None:
+        """Read the PROXY header, if the connection has one."""
+        data, self._undecided = self._undecided + data, b""
+        try:
+            header = parse_proxy_header(data)
+        except ValueError as error:
+            log.debug("connection_rejected", client=self.client, reason=str(error))
+            self.abort()
+            return
+        if header is None:
+            self._undecided = data
+            return
+        behavior = self.server.settings.proxy_protocol_behavior
+        if header.size and behavior is None:
+            self._reject(UNEXPECTED_PROXY_MESSAGE)
+            return
+        if header.client is not None and self.client is not None:
+            trusted = behavior == "use_always" or is_within(self.client[0], self.server.authorized_proxies)
+            self.client = header.client if trusted else self.client
+        self._process = self._detect_tls
+        if len(data) > header.size:
+            self._detect_tls(data[header.size :])
+
+    def _detect_tls(self, data: bytes) -> None:
+        context = self.server.tls_context
+        if data[0] == HANDSHAKE_RECORD:
+            if context is None:
+                self._reject("Client sent an HTTPS request to an HTTP server. Use an http:// address.")
+                return
+            self._tls = TlsSession(context)
+            self._process = self._advance_handshake
+        elif context is None or self.server.settings.tls_optional:
+            self._process = self._detect_http_version
+        else:
+            self._reject(PLAIN_HTTP_MESSAGE)
+            return
+        self._process(data)
+
+    def _reject(self, message: str) -> None:
+        log.debug("connection_rejected", client=self.client, reason=message)
+        self.write(encode_error(400, message, self.server.get_date()))
+        self.close()
+
+    def _advance_handshake(self, data: bytes) -> None:
+        """Run a handshake step in a thread, where its public-key operations do not block the event loop."""
+        assert self._tls is not None
+        self.hold("handshake")
+        step = self.server.loop.run_in_executor(self.server.handshake_threads, self._tls.advance_handshake, data)
+        step.add_done_callback(self._finish_handshake_step)
+
+    def _finish_handshake_step(self, step: asyncio.Future[bool]) -> None:
+        if step.cancelled():
+            return
+        error = step.exception()
+        if self.closed:
+            return
+        assert self._tls is not None
+        self._transport.write(self._tls.take_output())
+        self.release("handshake")
+        if error is not None:
+            log.debug("tls_handshake_failed", client=self.client, reason=str(error))
+            self.close()
+        elif step.result():
+            self.scheme = "https"
+            self.extensions["tls"] = {"client_cert_chain": self._tls.get_client_certificates()}
+            self._process = self._decrypt
+            self.mark_idle()
+            self._decrypt(b"")
+
+    def _decrypt(self, data: bytes) -> None:
+        tls = self._tls
+        assert tls is not None
+        try:
+            plaintext = tls.decrypt(data)
+        except TlsError:
+            self.abort()
+            return
+        if plaintext:
+            if self._http is None:
+                self._detect_http_version(plaintext)
+            else:
+                self._http.feed(plaintext)
+        if tls.ended:
+            self._process = _discard
+            self._handle_eof()
+
+    def _detect_http_version(self, data: bytes) -> None:
+        data, self._undecided = self._undecided + data, b""
+        if data.startswith(PREFACE):
+            self._http, data = Http2(self), data[len(PREFACE) :]
+        elif PREFACE.startswith(data):
+            self._undecided = data
+            return
+        elif self._tls is not None and self._tls.has_negotiated_http2():
+            self.close()
+            return
+        else:
+            self._http = Http1(self)
+        if self._tls is None:
+            self._process = self._http.feed
+        self._http.feed(data)
+        if self._shutting_down:
+            self.shut_down()
+
+    # Output
+
+    def write(self, data: bytes) -> None:
+        """Queue plaintext until `flush` is called."""
+        self._output.append(data)
+
+    def write_soon(self, data: bytes) -> None:
+        """Queue plaintext, to be sent in the next event loop iteration or as soon as much is queued."""
+        self._output.append(data)
+        self._output_bytes += len(data)
+        if self._output_bytes >= TURN_BYTES:
+            self.flush()
+        elif not self._flush_scheduled:
+            self._flush_scheduled = True
+            self.server.flush_soon(self)
+
+    def flush(self) -> None:
+        """Send the queued plaintext."""
+        data = b"".join(self._output)
+        self._output.clear()
+        self._output_bytes, self._flush_scheduled = 0, False
+        if not data or self.closed:
+            return
+        if self._transport.is_closing():  # a write failed, and connection_lost is about to be called
+            self._mark_closed()
+            return
+        try:
+            self._transport.write(data if self._tls is None else self._tls.encrypt(data))
+        except TlsError:
+            self.abort()
+
+    def pause_writing(self) -> None:
+        """Stop producing output, and stop processing input, which could cause more output."""
+        self.write_blocked = True
+        self._write_deadline = self.server.loop.time() + self.server.stall_s
+        self.hold("write")
+
+    def resume_writing(self) -> None:
+        """Continue after the client has read most of the output."""
+        self.write_blocked = False
+        if not self.closed:
+            self._write_deadline = math.inf
+        self.release("write")
+        if self._http is not None:
+            self._http.resume_writing()
+
+    # Timeouts and closing
+
+    def mark_idle(self) -> None:
+        """Start the idle timeout, if the listener has one."""
+        if not self.closed:
+            idle_s = self.server.idle_timeout_s
+            self.deadline = math.inf if idle_s is None else self.server.loop.time() + idle_s
+
+    def start_head_timeout(self) -> None:
+        """Limit the time for the rest of a request head."""
+        self.deadline = self.server.loop.time() + HEAD_TIMEOUT_S
+
+    def check_deadlines(self, now: float) -> None:
+        """Close the connection if it has expired, or if the client has stopped reading."""
+        if now >= self._write_deadline:
+            self.abort()
+        elif now >= self.deadline:
+            if self.closed:
+                self._transport.close()
+            elif isinstance(self._http, Http2) and not self._http.shutting_down:
+                self.deadline = now + LINGER_S
+                self._http.shut_down()
+            else:
+                self.close(linger=False)
+
+    def shut_down(self) -> None:
+        """Close the connection after the requests in progress. A new connection may still send its first request."""
+        self._shutting_down = True
+        if self._http is not None:
+            self._http.shut_down()
+
+    def close(self, *, linger: bool = True) -> None:
+        """Send the queued output and close. linger: whether the client may still be sending."""
+        self.flush()
+        if self.closed:
+            return
+        if self._tls is not None and self.scheme == "https" and not self._transport.is_closing():
+            self._transport.write(self._tls.shut_down())
+        self._mark_closed()
+        now = self.server.loop.time()
+        self.deadline, self._write_deadline = now + LINGER_S, now + LINGER_S + self.server.stall_s
+        if not linger or self._eof or self._transport.is_closing():
+            self._transport.close()
+            return
+        self._resume_reading()
+        try:
+            self._transport.write_eof()
+        except OSError:
+            self._transport.close()
+
+    def abort(self) -> None:
+        """Reset the connection, so that the client cannot mistake a truncated response for a complete one."""
+        self._mark_closed()
+        if not self._transport.is_closing():
+            no_linger = struct.pack("ii", 1, 0)
+            self._transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_linger)
+        self._transport.abort()
+
+    def _mark_closed(self) -> None:
+        """Cancel the requests, and break the reference cycles so that the buffers are freed immediately."""
+        self.closed = True
+        http, self._http, self._tls = self._http, None, None
+        self._process, self._backlog = _discard, b""
+        if http is not None:
+            http.abort()
+
+
+def _discard(_: bytes) -> None:
+    pass

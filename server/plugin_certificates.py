@@ -1,0 +1,59 @@
+"""Verifies client certificates on behalf of plug-in auth methods.
+
+The listener accepts any client certificate, but the plug-in API promises a verified chain in `ctx.certificates`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from holdfast.auth.cert import bindings
+from holdfast.auth.common.rejections import LoginRejected
+from holdfast.core.plugin import HandlerContext, PathSpec, StorageView
+
+
+class VerifyingMethod:
+    """A plug-in auth method whose handlers see a client certificate only if one of its `authorities` accepts it."""
+
+    def __init__(self, method: Any) -> None:
+        self._method = method
+        if hasattr(method, "login_of_holder"):
+            self.login_of_holder = self._renew
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._method, name)
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the method's paths, with the verification in front of each handler."""
+        return [
+            dataclasses.replace(
+                path,
+                operations={
+                    operation: dataclasses.replace(spec, handler=partial(self._handle, spec.handler))
+                    for operation, spec in path.operations.items()
+                },
+            )
+            for path in self._method.paths()
+        ]
+
+    async def _handle(self, handler: Any, ctx: HandlerContext, view: StorageView) -> Any:
+        return await handler(await self._drop_unverified(ctx, view), view)
+
+    async def _renew(self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView) -> Any:
+        return await self._method.login_of_holder(await self._drop_unverified(ctx, view), metadata, view)
+
+    async def _drop_unverified(self, ctx: HandlerContext, view: StorageView) -> HandlerContext:
+        if not ctx.certificates:
+            return ctx
+        for pem in await self._method.authorities(view) if hasattr(self._method, "authorities") else ():
+            for authority in bindings.read(pem, "authorities"):
+                with contextlib.suppress(LoginRejected):
+                    bindings.chain_to([authority], bindings.ClientCertificate(ctx.certificates), ctx.now)
+                    return ctx
+        return msgspec.structs.replace(ctx, certificates=())

@@ -1,0 +1,47 @@
+"""A plug-in auth method never sees a client certificate that its CAs did not issue."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+import msgspec
+from support.client_certificates import Authority
+
+from holdfast.core.plugin import Operation, OperationSpec, PathSpec
+from holdfast.core.plugin.catalog import Plugin
+from holdfast.server import plugins
+
+
+class Context(msgspec.Struct):
+    certificates: Sequence[str]
+    now: datetime
+
+
+class Method:
+    type, kind = "example", "auth"
+
+    def paths(self) -> Sequence[PathSpec]:
+        return [PathSpec("login", {Operation.UPDATE: OperationSpec(self.login_of_holder, "Log in.")}, "Logins.")]
+
+    async def login_of_holder(self, ctx: Any, *_: Any) -> Any:
+        return ctx.certificates
+
+
+class MethodWithCa(Method):
+    authority = Authority()
+
+    async def authorities(self, view: Any) -> Sequence[str]:
+        return [Authority("Other").pem, self.authority.pem]
+
+
+async def test_logins_and_renewals_get_only_verified_certificates() -> None:
+    genuine, forged = MethodWithCa.authority.issue().chain, Authority().issue().chain
+    for engine, chain, expected in (
+        (MethodWithCa, genuine, genuine),
+        (MethodWithCa, forged, ()),
+        (Method, genuine, ()),
+    ):
+        method: Any = plugins.served([Plugin(engine=engine(), origin="example:Method")], "auth")["example"]
+        context = Context(chain, datetime.now(UTC))
+        assert await method.paths()[0].operations[Operation.UPDATE].handler(context, None) == expected
+        assert await method.login_of_holder(context, {}, None) == expected
