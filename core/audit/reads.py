@@ -11,7 +11,14 @@ from typing import Any
 import msgspec
 
 from holdfast.core.audit.entries import AROUND_RESPONSE, AuditEntry, Hashed, encode_address, start_of
-from holdfast.core.audit.trail import AuditContext, describe_headers, hashed, response_fields, serial_number
+from holdfast.core.audit.trail import (
+    AuditContext,
+    describe_headers,
+    hash_parameters,
+    hashed,
+    response_fields,
+    serial_number,
+)
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError
 
@@ -39,7 +46,7 @@ class ReadLines:
         response: Response | HoldfastError | None,
         decided: str,
     ) -> Sequence[bytes]:
-        """Return the audit lines of one read without parameters.
+        """Return the audit lines of one read.
 
         context: the cached audit state. It may have been built for another path in the same folder, so the last path
             segment is taken from the request.
@@ -57,6 +64,7 @@ class ReadLines:
             request.forwarded_by,
             request.certificates,
             request.headers and (hasher, request.headers),
+            object() if request.data else None,  # a read with parameters shares no text
             request.id,
             request.remote_address,
         )
@@ -98,6 +106,7 @@ class ReadLines:
         self._after_path = b"".join((after_path, encode_address(request.remote_address), end))
 
     def _entry(self, context: AuditContext, request: Request) -> AuditEntry:
+        assert context.hasher is not None, "a read without a hasher has no entries"
         assert context.audit_caller is not None, "set whenever there is a hasher"
         assert context.namespace_path is not None, "set by the decision"
         return AuditEntry(
@@ -109,9 +118,9 @@ class ReadLines:
             node_id=self._node_id,
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
-            headers=describe_headers(context.hasher, request.headers) if context.hasher else None,
+            headers=describe_headers(context.hasher, request.headers),
             caller=context.audit_caller,
-            data={},
+            data=request.data and hash_parameters(context.hasher, request.data, context.token, context.clear_keys[0]),
         )
 
 

@@ -300,14 +300,18 @@ class AuditTrail:
     def _hash_data(self, hasher: Hasher) -> Any:
         if is_prepared(self._request):  # too many values to hash individually
             return hasher.hash(canonical_json(self._request))
-        scrub = _scrubbed if self.token is not None else _scrub_unauthenticated
-        return scrub(hasher, self._request.data, self.clear_keys[0])
+        return hash_parameters(hasher, self._request.data, self.token, self.clear_keys[0])
 
     def _caller(self, hasher: Hasher, made: TokenEntry | None = None) -> AuditCaller:
         """Return the caller part of an entry. made: a new token to show instead of the request's."""
         if self._audit_caller is not None and made is None:
             return self._audit_caller
         return describe_caller(hasher, self._request.token, made or self.token, self.identity_policies)
+
+
+def hash_parameters(hasher: Hasher, data: dict[str, Any], token: TokenEntry | None, clear: Sequence[str]) -> Any:
+    """Return a request's parameters as its entries show them. token: None if the request has no valid token."""
+    return _scrub_unauthenticated(hasher, data, clear) if token is None else _scrubbed(hasher, data, clear)
 
 
 def describe_caller(

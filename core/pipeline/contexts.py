@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Awaitable, Callable, Container, Mapping
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -101,6 +101,7 @@ class Contexts:
         elsewhere: AskElsewhere,
         compute: Compute | None = None,
         call: Call | None = None,
+        check_effect: Callable[..., Awaitable[str]] | None = None,
     ) -> HandlerContext:
         """Build a handler's context for a request whose authorization and routing came from the cache."""
         token, route, context = cached.admitted.known, cached.admitted.route, cached.admitted.context
@@ -117,7 +118,7 @@ class Contexts:
             certificates=request.certificates,
             compute=compute or Memo(self._workers),
             allows=partial(self.effects.allows, routed),
-            check_effect=partial(self.effects.denial, routed),
+            check_effect=check_effect or partial(self.effects.denial, routed),
             elsewhere=elsewhere,
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
         )

@@ -81,6 +81,8 @@ class OperationSpec:
     action: runs instead of the handler (`node_actions.py`). For the core's own engines only.
     effects: what the operation does to its objects; set by `effects.with_effects`. An operation without effects is
         authorized by its own path alone.
+    coalesces: this READ normally needs only a few storage lookups, so the reads of several clients may run as one
+        batch. A handler that waits for anything is abandoned and runs again for its request alone.
     """
 
     handler: Handler
@@ -97,6 +99,7 @@ class OperationSpec:
     action: Action | None = None
     canonical_alias: Callable[[HandlerContext, StorageView], Awaitable[str]] | None = None
     effects: tuple[RouteEffect, ...] = ()
+    coalesces: bool = False
 
 
 @dataclass(frozen=True)

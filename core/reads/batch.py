@@ -12,13 +12,15 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from operator import itemgetter
-from typing import Any
+from typing import Any, Never
 
 import msgspec
 
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.reads import ReadLines
 from holdfast.core.audit.trail import AuditContext, AuditTrail, prehash
+from holdfast.core.mounts.router import parse_parameters
+from holdfast.core.pipeline import request_data
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.contexts import view_of
@@ -37,6 +39,10 @@ from holdfast.core.reads.decision_cache import (
 from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError
 from holdfast.storage.transaction import Transaction
+
+
+class _NeedsCall(Exception):
+    """A coalesced read makes a subrequest or has an effect, which only its own audit trail can record."""
 
 
 class ReadBatch:
@@ -157,6 +163,47 @@ class ReadBatch:
                     put_response(request, txn, cached, response, used)
                 self._set_response(index, cached.audit_context, response, route.mount_type, audited)
 
+    def serve_without_waiting(self, indexes: Sequence[int]) -> None:
+        """Run the handlers of unrelated clients' reads whose authorization is cached. Raises Fatal.
+
+        A read is left unserved if its handler waits, writes or needs the request's own audit trail. No read can
+        therefore delay another, and none needs a deadline.
+        """
+        for index in indexes:
+            if self._txn.writes or not self._txn.undisturbed:
+                self._txn = self._begin()
+            serving = self._serve_coalesced(index)
+            try:
+                awaited = serving.send(None)
+            except (StopIteration, _NeedsCall):
+                continue
+            if isinstance(awaited, asyncio.Future):
+                awaited.cancel()
+            serving.close()
+
+    async def _serve_coalesced(self, index: int) -> None:
+        request, txn, now = self.requests[index], self._txn, self._decided_at
+        cached = self._admission.decision_cache.find(request, txn, now)
+        if cached is None or not cached.admitted.route.spec.coalesces or (data := _parameters(request, cached)) is None:
+            return
+        route, audit_context, used = cached.admitted.route, cached.audit_context, txn.used
+        context = self._admission.contexts.from_cached(
+            cached, request, txn, data=data, now=now, elsewhere=_raise_needs_call, check_effect=_raise_needs_call
+        )
+        response: Response | HoldfastError
+        audited = None
+        try:
+            response = await route.spec.handler(context, view_of(txn, route))
+            audited = await prehash(audit_context.hasher, response, audit_context.clear_keys[1])
+        except Fatal:
+            raise
+        except HoldfastError as error:
+            response = error
+        if not txn.writes:
+            if isinstance(response, Response) and not request.data:
+                put_response(request, txn, cached, response, used)
+            self._set_response(index, audit_context, response, route.mount_type, audited)
+
     def _set_response(
         self,
         index: int,
@@ -215,3 +262,20 @@ class ReadBatch:
                     if target is broker:
                         self.responses[index] = error
         return [response for response in self.responses if response is not None]
+
+
+def _raise_needs_call(*_args: object, **_kwargs: object) -> Never:
+    raise _NeedsCall
+
+
+def _parameters(request: Request, cached: CachedDecision) -> Mapping[str, Any] | None:
+    """Return a read's parsed parameters; None if they cause an error or a warning, which a full evaluation reports."""
+    if not request.data:
+        return cached.defaults
+    route = cached.admitted.route
+    try:
+        request_data.check(request)
+        data, ignored = parse_parameters(request, route.spec.fields, route.endpoint, free_form=route.spec.free_form)
+    except HoldfastError:
+        return None
+    return None if ignored else data

@@ -1,7 +1,8 @@
 """Coalesces single reads that arrive in the same event loop iteration.
 
-On a busy node, several reads from different clients arrive in every iteration. The reads whose responses are cached are
-served as one batch (`batch.py`) in the next iteration.
+On a busy node, several reads from different clients arrive in every iteration. Those whose responses are cached, or
+whose decisions are cached and whose handlers only read storage, are served as one batch (`batch.py`) in the next
+iteration.
 """
 
 from __future__ import annotations
@@ -11,21 +12,21 @@ from collections.abc import Callable, Sequence
 
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.batch import ReadBatch
-from holdfast.core.reads.decision_cache import DecisionCache
+from holdfast.core.reads.decision_cache import DecisionCache, Tier
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.storage.cache import RecordCache
 
 READS_PER_ITERATION_MAX = 32
-"""The number of reads served before yielding to other tasks: about a millisecond of work."""
+"""The number of reads served before yielding to other tasks: a few milliseconds of work."""
 
-_Waiting = tuple[Request, asyncio.Future[Response | HoldfastError | None]]
+_Waiting = tuple[Request, Tier, asyncio.Future[Response | HoldfastError | None]]
 
 
 class ReadCoalescer:
-    """Collects response cache hits into batches.
+    """Collects single reads into batches.
 
-    together: creates a batch.
+    new_batch: creates a batch.
     overdue: returns whether a more urgent task is waiting.
     gate: raises if the node is sealed.
     """
@@ -53,10 +54,10 @@ class ReadCoalescer:
 
         The caller must already have satisfied the read's consistency level.
         """
-        if not self._decisions.has_response(request, self._cache.value):
+        if (tier := self._decisions.find_tier(request, self._cache.value)) is None:
             return None
         future: asyncio.Future[Response | HoldfastError | None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((request, future))
+        self._waiting.append((request, tier, future))
         if len(self._waiting) == 1:
             self._begin()
         return await future
@@ -74,25 +75,28 @@ class ReadCoalescer:
             self._begin()  # in the next iteration
         responses: Sequence[Response | HoldfastError | None] = [None] * len(waiting)
         try:
-            responses = await self._serve([request for request, _ in waiting])
+            responses = await self._serve(waiting)
         except Fatal as error:
-            for _, future in waiting:
+            for _, _, future in waiting:
                 if not future.done():
                     future.set_exception(error)
         except HoldfastError:
             pass  # fall back to individual evaluation
         finally:
-            for (_, future), response in zip(waiting, responses, strict=True):
+            for (_, _, future), response in zip(waiting, responses, strict=True):
                 if not future.done():
                     future.set_result(response)
 
-    async def _serve(self, requests: Sequence[Request]) -> Sequence[Response | HoldfastError | None]:
-        new_batch = self._new_batch(requests)
+    async def _serve(self, waiting: Sequence[_Waiting]) -> Sequence[Response | HoldfastError | None]:
+        batch = self._new_batch([request for request, _, _ in waiting])
+        hits = [index for index, (_, tier, _) in enumerate(waiting) if tier is Tier.RESPONSE]
         try:
-            if await new_batch.begin_iteration(self._limiter):
-                await new_batch.serve_cached_responses(range(len(requests)))
+            if await batch.begin_iteration(self._limiter):
+                await batch.serve_cached_responses(hits)
+                if len(hits) < len(waiting):
+                    batch.serve_without_waiting([n for n, (_, tier, _) in enumerate(waiting) if tier is Tier.DECISION])
         finally:
-            new_batch.begin_recording()
-        await new_batch.recorded()
+            batch.begin_recording()
+        await batch.recorded()
         self._gate()  # withhold the responses if the node was sealed during the audit write
-        return new_batch.responses
+        return batch.responses

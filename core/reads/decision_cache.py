@@ -7,6 +7,7 @@ A response belongs to a path and is shared by all tokens; it is served only afte
 from __future__ import annotations
 
 import dataclasses
+import enum
 import hashlib
 from collections.abc import Callable, Hashable, Mapping
 from datetime import datetime
@@ -38,6 +39,13 @@ _SUDO_CALLER, _PLAIN_CALLER = Caller(sudo=True), Caller()
 
 CacheLookup = Callable[[Hashable], Any]
 """Returns the valid value that is cached under a name, or None."""
+
+
+class Tier(enum.Enum):
+    """The most complete part of a read that is cached."""
+
+    RESPONSE = enum.auto()
+    DECISION = enum.auto()
 
 
 class Session:
@@ -253,12 +261,19 @@ class DecisionCache:
             return None
         return session
 
-    def has_response(self, request: Request, lookup: CacheLookup) -> bool:
-        """Return whether a read is likely to be served from the cache. The response is looked up last, so that timing
-        reveals nothing about it to an unauthorized client."""
-        if not is_cacheable(request) or (session := self.find_session(request, lookup, LONG_AGO)) is None:
-            return False
-        return find_decision(request, lookup, session) is not None and lookup(_response_key(request)) is not None
+    def find_tier(self, request: Request, lookup: CacheLookup) -> Tier | None:
+        """Return how a single read is likely to be served in a batch; None if it must be evaluated alone.
+
+        The response is looked up last, so that timing reveals nothing about it to an unauthorized client.
+        """
+        if request.operation is not Operation.READ or request.request_id is not None or request.prepared is not None:
+            return None
+        session = self.find_session(request, lookup, LONG_AGO)
+        if session is None or (decision := find_decision(request, lookup, session)) is None:
+            return None
+        if is_cacheable(request) and lookup(_response_key(request)) is not None:
+            return Tier.RESPONSE
+        return Tier.DECISION if decision.route.spec.coalesces else None
 
     def token_key(self, token: str) -> Hashable:
         """Return the cache key of a token: its hash and, for a batch token, the identity of the keyring."""

@@ -288,7 +288,11 @@ _PATHS: tuple[PathSpec, ...] = (
         "data/{path...}",
         {
             Operation.READ: OperationSpec(
-                read_data, "Read a version of a secret, by default the current version.", READ, reads=True
+                read_data,
+                "Read a version of a secret, by default the current version.",
+                READ,
+                reads=True,
+                coalesces=True,
             ),
             Operation.CREATE: _PUT_DATA,
             Operation.UPDATE: _PUT_DATA,

@@ -39,6 +39,7 @@ HAPPENS: dict[str, tuple[str, str, dict[str, Any]]] = {
         "update", "sys/policies/acl/app", {"policy": POLICY % ('"read"', ' min_wrapping_ttl = "1m"\n')},
     ),
     "answers in the clear": ("update", "sys/mounts/secret/tune", {"audit_non_hmac_response_keys": ["metadata"]}),
+    "stage in the clear": ("update", "sys/mounts/secret/tune", {"audit_non_hmac_request_keys": ["stage"]}),
     "disabled": ("delete", "sys/mounts/secret", {}),
     "enabled anew": ("update", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}}),
     "one network": (
@@ -54,6 +55,10 @@ READS: list[tuple[str, dict[str, Any], dict[str, Any]]] = [
     ("secret/data/a", {"version": 1}, {}),
     ("secret/data/a", {"version": "none"}, {}),
     ("secret/data/a", {}, {"as_stored": True}),
+    ("secret/data/a", {"version": 1}, {"as_stored": True, "lenient": True}),
+    ("secret/data/a", {"details": True, "accessed": True}, {}),
+    ("secret/data/a", {"details": True, "stage": "AWSPREVIOUS"}, {}),
+    ("secret/data/a", {"unknown": "x"}, {"lenient": True}),
     ("secret/data/b", {}, {}),
     ("secret/data/..", {}, {}),
     ("secret/data/a", {}, {"needs": "something else"}),
@@ -100,7 +105,7 @@ def test_a_read_comes_to_the_same_as_if_nothing_were_kept(steps: list[str], ttl_
                 answer = error
             if isinstance(answer, HoldfastError):
                 return (type(answer), answer.message, answer.field), device.entries[-2:]
-            return answer.data, device.entries[-2:]
+            return (answer.data, answer.warnings, answer.mount_type), device.entries[-2:]
 
         for happens in ["nothing", *steps]:
             operation, path, data = HAPPENS[happens]

@@ -324,8 +324,9 @@ async def test_a_read_is_handed_over_whole_and_together_with_others_of_its_turn(
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"a": "b"}}, id="w")
     assert device.turns == [[("request", "w")], [("response", "w")]]
+    await node.ask("read", "secret/data/x")  # caches the decision
     await asyncio.gather(*(node.ask("read", "secret/data/x", id=str(number)) for number in range(3)))
-    assert device.turns[2:] == [[(kind, str(number)) for number in range(3) for kind in ("request", "response")]]
+    assert device.turns[3:] == [[(kind, str(number)) for number in range(3) for kind in ("request", "response")]]
     device.failing_from = 0
     answers = await asyncio.gather(*(node.ask("read", "secret/data/x") for _ in range(3)), return_exceptions=True)
     assert [type(answer) for answer in answers] == [AuditFailed] * 3

@@ -3,14 +3,16 @@
 import asyncio
 from collections.abc import Sequence
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from support.audit_lines import entry_of
-from support.core_node import CoreNode
+from support.core_node import CoreNode, Recording
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Response, StoredJson
 from holdfast.proto.errors import AuditFailed, Sealed, Unauthenticated
+from holdfast.storage.cache import RecordCache
 from holdfast.storage.transaction import Transaction
 
 
@@ -76,6 +78,67 @@ async def test_many_share_their_transactions_and_each_has_its_own_answer_and_lin
         (kind, f"id{number}", f"secret/data/{number}") for number in range(70) for kind in ("request", "response")
     ]
     assert len(begun) == 3  # of at most 32 reads each, so that others have their turn
+
+
+async def test_uncached_reads_and_reads_with_parameters_share_a_transaction() -> None:
+    node, device = await a_node(1)
+    for number in range(1, 9):
+        await node.ask("update", f"secret/data/{number}", {"data": {"is": number}})
+    device.entries.clear()
+    requests = [
+        node.request("read", f"secret/data/{n}", {"version": 1} if n % 2 else {}, as_stored=True, id=f"id{n}")
+        for n in range(9)
+    ]
+    with patch.object(Transaction, "__init__", autospec=True, side_effect=Transaction.__init__) as begin:
+        responses = await asyncio.gather(*map(node.core.handle, requests))
+    assert [text_of(response) for response in responses] == [b'{"is":%d}' % n for n in range(9)]
+    assert device.entries == [
+        (kind, f"id{n}", f"secret/data/{n}") for n in range(9) for kind in ("request", "response")
+    ]
+    assert begin.call_count == 1
+
+
+async def test_coalesced_reads_are_audited_with_their_own_parameters() -> None:
+    device = Recording()
+    node = await CoreNode(audit=AuditBroker([device])).bootstrap()
+    for number in range(2):
+        await node.ask("update", "secret/data/a", {"data": {"is": number}})
+    parameters: list[dict[str, Any]] = [{"version": 1}, {"version": 2}, {}, {"version": 1}]
+    with patch.object(RecordCache, "find", return_value=None):
+        expected = [await node.ask("read", "secret/data/a", data) for data in parameters]
+    expected_entries = device.entries[-8:]
+    await node.ask("read", "secret/data/a")
+    assert await asyncio.gather(*(node.ask("read", "secret/data/a", data) for data in parameters)) == expected
+    assert device.entries[-8:] == expected_entries
+
+
+async def test_a_read_that_waits_does_not_delay_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    node, device = await a_node(1)
+    for number in (1, 2):
+        await node.ask("update", f"secret/data/{number}", {"data": {"is": number}})
+    device.entries.clear()
+    get, ready = Transaction.parsed, asyncio.Event()
+
+    async def slow_for_one_secret(self: Transaction, path: str, *args: Any, **kwargs: Any) -> Any:
+        if path.endswith("/meta/1"):
+            await ready.wait()
+        return await get(self, path, *args, **kwargs)
+
+    monkeypatch.setattr(Transaction, "parsed", slow_for_one_secret)
+    slow, fast = (asyncio.ensure_future(read(node, number)) for number in (1, 2))
+    assert text_of(await fast) == b'{"is":2}'
+    assert not slow.done()
+    ready.set()
+    assert text_of(await slow) == b'{"is":1}'
+    assert [request_id for _, request_id, _ in device.entries] == ["id2", "id2", "id1", "id1"]
+
+
+async def test_a_coalesced_read_that_writes_is_committed() -> None:
+    node, _ = await a_node(2)
+    node.consensus.proposed.clear()
+    paths = ["secret/data/0", "secret/data/1"]
+    await asyncio.gather(*(node.ask("read", path, {"details": True, "accessed": True}) for path in paths))
+    assert [len(batch.puts) for batch in node.consensus.proposed] == [1, 1]
 
 
 async def test_who_goes_away_leaves_the_others_their_answers() -> None:
