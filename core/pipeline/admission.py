@@ -186,6 +186,10 @@ class Admission:
             known = await txn.cached(("token", key), partial(self._look_up_token, token))
         return tokens.check(known, now=self._runtime.now(), remote_address=call.request.remote_address)
 
+    def has_session(self, request: Request, txn: Transaction) -> bool:
+        """Return whether the request's token is cached and valid. If it is not, only `recognize` can tell."""
+        return bool(request.token and self.decision_cache.find_session(request, txn.cache_peek, self._runtime.now()))
+
     async def _look_up_token(self, token: str, txn: Transaction) -> AuthenticatedToken:
         """Return a stored token, expired or not. Raises Unauthenticated."""
         lookup = self._batch.authenticate if token.startswith(BATCH_PREFIX) else tokens.authenticate

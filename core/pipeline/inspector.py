@@ -29,7 +29,9 @@ class Inspector:
         """Return whether a token is valid from an address."""
         request = Request(operation=Operation.READ, path="auth/token", token=token, remote_address=remote_address)
         try:
-            await self._admission.recognize(self._accept(request), self._committer.transaction())
+            txn = self._committer.transaction()
+            if not self._admission.has_session(request, txn):
+                await self._admission.recognize(self._accept(request), txn)
         except HoldfastError:
             return False
         return True
