@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from holdfast.core.plugin.helpers.crypto.keyed_hash import hmac_sha256
 from holdfast.gateways.aws.errors import aws_error
 
 ALGORITHM = "AWS4-HMAC-SHA256"
@@ -50,13 +51,14 @@ class Signature(msgspec.Struct, frozen=True, kw_only=True):
         """Compute the signature for a secret key."""
         key = f"AWS4{secret}".encode()
         for part in (*self.scope, "aws4_request"):
-            key = hmac.digest(key, part.encode(), "sha256")
-        return hmac.digest(key, self.text.encode(), "sha256").hex()
+            key = hmac_sha256(key, part.encode())
+        return hmac_sha256(key, self.text.encode()).hex()
 
 
 def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, body: bytes, now: datetime) -> Signature:
     """Parse a request's signature. Raises InvalidArgument if it is missing or malformed, or its time is wrong."""
-    authorization = _one(headers, b"authorization")
+    values = _canonical_values(headers)
+    authorization = values.get("authorization", "")
     if not authorization:
         raise aws_error("MissingAuthenticationTokenException", "the request is not signed: configure an access key")
     match = _FORM.fullmatch(authorization)
@@ -65,22 +67,19 @@ def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, bo
     if match["service"] != SERVICE:
         raise aws_error("InvalidSignatureException", f"the request is signed for a service other than {SERVICE}")
     names = match["headers"].split(";")
-    unsigned = {name.decode("latin-1") for name, _ in headers if name == b"host" or name.startswith(b"x-amz-")}
-    if not unsigned <= set(names) or "host" not in names:
+    signed = set(names)
+    if "host" not in signed or not signed.issuperset([name for name in values if name.startswith("x-amz-")]):
         raise aws_error("InvalidSignatureException", "Host and all headers that begin with X-Amz- must be signed")
-    if len(set(names)) < len(names):
+    if len(signed) < len(names):
         raise aws_error("IncompleteSignatureException", "SignedHeaders names a header twice")
-    moment = _one(headers, b"x-amz-date")
+    moment = values.get("x-amz-date", "")
     _check_time(moment, match["day"], now)
-    by_name: dict[str, list[tuple[bytes, bytes]]] = {}  # avoids quadratic time with a thousand headers
-    for name, value in headers:
-        by_name.setdefault(name.decode("latin-1"), []).append((name, value))
     canonical = "\n".join(
         (
             method,
             path.decode("latin-1"),
             query.decode("latin-1"),
-            *(f"{name}:{_one(by_name.get(name, ()), name.encode())}" for name in names),
+            *[f"{name}:{values.get(name, '')}" for name in names],
             "",
             match["headers"],
             hashlib.sha256(body).hexdigest(),
@@ -90,7 +89,7 @@ def parse_signature(method: str, path: bytes, query: bytes, headers: Headers, bo
     digest = hashlib.sha256(canonical.encode("latin-1")).hexdigest()
     return Signature(
         key_id=match["key"],
-        token=_one(headers, b"x-amz-security-token"),
+        token=values.get("x-amz-security-token", ""),
         scope=scope,
         text="\n".join((ALGORITHM, moment, "/".join((*scope, "aws4_request")), digest)),
         signature=match["signature"],
@@ -113,7 +112,10 @@ def _check_time(moment: str, day: str, now: datetime) -> None:
         raise aws_error("InvalidSignatureException", "the dates in Credential and X-Amz-Date differ")
 
 
-def _one(headers: Headers, name: bytes) -> str:
-    """Return a header's canonical value for signing."""
-    values = (value.decode("latin-1").strip() for key, value in headers if key == name)
-    return ",".join(_SPACES.sub(" ", value) for value in values)
+def _canonical_values(headers: Headers) -> dict[str, str]:
+    """Return each header's canonical value for signing, by name."""
+    by_name: dict[str, list[str]] = {}
+    for name, value in headers:
+        text = value.decode("latin-1").strip()
+        by_name.setdefault(name.decode("latin-1"), []).append(_SPACES.sub(" ", text) if "  " in text else text)
+    return {name: ",".join(texts) for name, texts in by_name.items()}
