@@ -11,7 +11,7 @@ from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
-from holdfast.core.plugin.records import find
+from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 T = TypeVar("T")
@@ -27,6 +27,7 @@ class Settings(Generic[T]):
     stays: returns the values that omitted parameters keep. If None, a write replaces the whole record, as some of
         Vault's do.
     risks: returns a record's insecure settings (`common/insecure.py`).
+    cached: whether `load` caches the record. Its callers then share one object, which they must not modify.
     missing: returns what a record still lacks for logins, or "". A write then warns, and logins fail.
     """
 
@@ -45,7 +46,9 @@ class Settings(Generic[T]):
         stays: Callable[[T], Mapping[str, Any]] | None = None,
         risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
         missing: Callable[[T], str] = lambda _: "",
+        cached: bool = False,
     ) -> None:
+        self._cached = cached
         self._missing = missing
         self._risks = risks
         self._kind = kind
@@ -81,13 +84,17 @@ class Settings(Generic[T]):
 
     async def load(self, view: StorageView) -> T:
         """Return the auth method's configuration. Raises FailedPrecondition if it is missing or forbidden."""
-        settings = await self.find(view)
+        settings = await (view.parsed(self._path, self._decode) if self._cached else self.find(view))
         if settings is None:
             raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")
         if problem := self._missing(settings):
             raise FailedPrecondition(problem)
-        insecure.enforce(self._risks(settings))
+        if insecure.is_forbidden():
+            insecure.enforce(self._risks(settings))
         return settings
+
+    def _decode(self, record: bytes | None) -> T | None:
+        return decoded(self._kind, record) or self._default
 
     async def diagnose(self, view: StorageView) -> list[Finding]:
         """Return a finding for each insecure or missing setting of the stored configuration."""

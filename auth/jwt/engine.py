@@ -452,5 +452,6 @@ _SETTINGS = Settings(
     default=Config(),
     risks=lambda config: url_risks("jwks_url", config.jwks_url) + url_risks("oidc_discovery_url", config.discovery_url),
     asks_outside=True,
+    cached=True,
 )
 _config = _SETTINGS.load
