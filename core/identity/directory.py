@@ -29,7 +29,7 @@ from uuid import UUID
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.names import Page, all_names, scan, select_names
+from holdfast.core.plugin.names import Page, all_names, scan, scan_sorted, select_names
 from holdfast.proto.errors import AlreadyExists, Corruption
 
 N = TypeVar("N", Entity, Group)
@@ -248,9 +248,9 @@ class Directory:
 
     # --- listing
 
-    def scan(self, kind: str, after: str) -> AsyncGenerator[str, None]:
-        """Yield the keys directly below a prefix such as `entity`, in storage order."""
-        return scan(self._view, kind, after)
+    def scan(self, kind: str, after: str, *, alphabetical: bool = False) -> AsyncGenerator[str, None]:
+        """Yield the keys directly below a prefix such as `entity`, by default in storage order."""
+        return (scan_sorted if alphabetical else scan)(self._view, kind, after)
 
     async def select(self, ctx: HandlerContext, kind: str) -> Page:
         """Return the page of the keys directly below a prefix that a list request selects."""

@@ -41,15 +41,16 @@ async def by_name(
 ) -> Response:
     """List names. Raises NotFound like `by_id`. kind: the name index.
 
+    Alphabetical pages ignore case, as the index does, so that a page reads only its own records.
     find: returns an ID's name in its original case.
     """
 
     async def names(after: str) -> AsyncGenerator[str, None]:
-        async for key in store.scan(kind, after.lower()):
+        async for key in store.scan(kind, after.lower(), alphabetical=ctx.sorted_lists):
             if (name := await find(await store.named_by(kind, key))) is not None:
                 yield name
 
-    page = await select_page(ctx, names)
+    page = await select_page(ctx, names, presorted=True)
     complete = ctx.data["limit"] is None and not ctx.data["after"]
     return _respond(ctx, page, {"keys": sorted(page.keys) if complete else page.keys}, what)
 

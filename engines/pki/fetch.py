@@ -11,7 +11,7 @@ from cryptography import x509
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.names import scan, select_page
+from holdfast.core.plugin.names import scan, scan_sorted, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, records
@@ -130,11 +130,11 @@ async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
     """List the serial numbers of the stored certificates."""
 
     async def serials(after: str) -> AsyncGenerator[str, None]:
-        async for name in scan(view, "certs", after.replace(":", "-")):
+        async for name in (scan_sorted if ctx.sorted_lists else scan)(view, "certs", after.replace(":", "-")):
             yield name.replace("-", ":")
 
     data = {**ctx.data, "after": ctx.data["after"].replace("-", ":")}  # serial numbers are accepted in both forms
-    page = await select_page(msgspec.structs.replace(ctx, data=data), serials)
+    page = await select_page(msgspec.structs.replace(ctx, data=data), serials, presorted=True)
     if not page.keys:
         raise NotFound("there are no certificates")
     return Response(data={"keys": page.keys}, warnings=page.warnings)

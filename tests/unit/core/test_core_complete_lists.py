@@ -5,6 +5,7 @@ import contextlib
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from support.core_node import CoreNode, Recording
@@ -14,12 +15,14 @@ from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin import Operation, names
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.engines.pki import PkiEngine
 from holdfast.gateways.vault.requests import VaultRequest
 from holdfast.gateways.vault.responses import sort_keys
 from holdfast.proto.errors import NotFound, Unauthenticated
 from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import join_mounts
 from holdfast.server.plugins import load
+from holdfast.storage import folder_cache
 from holdfast.storage.transaction import Transaction
 
 COUNT = 12
@@ -148,6 +151,29 @@ async def test_pages_add_up_to_the_complete_list(kind: str, vault_api: bool) -> 
         assert await page(after=complete[4]) == complete[5:]
         assert await page(after=complete[-1]) == []
         assert kind == "accessors" or complete == sorted(complete)
+
+
+async def test_a_page_of_entity_names_ignores_case_and_reads_only_its_own_records() -> None:
+    node = await CoreNode().bootstrap()
+    created = [f"{'nN'[number % 2]}{number:02}" for number in range(30)]
+    for name in created:
+        await node.ask("update", f"identity/entity/name/{name}")
+    with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
+        page = await node.ask("list", "identity/entity/name", {"after": created[9], "limit": 3}, lenient=True)
+    assert page["keys"] == created[10:13]
+    assert get.call_count < len(created)
+
+
+async def test_a_page_of_certificates_comes_from_the_cached_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(folder_cache, "BATCH", 4)
+    node = await CoreNode(engines=[PkiEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/pki", {"type": "pki"})
+    for _ in range(6):
+        await node.ask("update", "pki/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
+    serials = sorted((await node.ask("list", "pki/certs", lenient=True))["keys"])
+    with patch.object(node.consensus, "children", side_effect=AssertionError("the folder was scanned")):
+        page = await node.ask("list", "pki/certs", {"after": serials[1], "limit": 2}, lenient=True)
+    assert page["keys"] == serials[2:4]
 
 
 async def test_paging_continues_after_an_accessor_that_was_revoked() -> None:
