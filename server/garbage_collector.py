@@ -3,7 +3,8 @@
 Python starts a collection when allocations exceed deallocations. A full cache frees one object for each that it
 allocates, so the young generation grows to the size of the cache, and its eventual collection can outlast an election
 timeout. A timer keeps that generation small instead. The oldest generation holds the caches, whose objects are freed by
-reference counting, so it is collected only when the heap has grown by more than the caches can explain.
+reference counting, so it is collected only when the heap has grown by more than the caches can explain. That
+collection cannot be split and outlasts an election timeout, so a leader transfers its leadership first.
 """
 
 from __future__ import annotations
@@ -11,6 +12,10 @@ from __future__ import annotations
 import asyncio
 import gc
 import sys
+import time
+from collections.abc import Awaitable, Callable
+
+import structlog
 
 YOUNG_INTERVAL_S = 0.2
 """The time between collections of the young generations."""
@@ -26,11 +31,18 @@ _BLOCK_BYTES = 48
 
 _NEVER = 2**31 - 1
 
+log = structlog.stdlib.get_logger(__name__)
+
 
 class GarbageCollector:
-    """Decides when to collect. cache_bytes: the memory budget of the caches."""
+    """Decides when to collect. cache_bytes: the memory budget of the caches.
 
-    def __init__(self, cache_bytes: int) -> None:
+    before_pause: awaited before the whole heap is collected.
+    """
+
+    def __init__(self, cache_bytes: int, before_pause: Callable[[], Awaitable[None]] | None = None) -> None:
+        self._before_pause = before_pause
+        self._full_collection: asyncio.Task[None] | None = None
         self._cache_blocks = cache_bytes // _BLOCK_BYTES
         self._blocks_max = self._next_limit()
         self._steps = 0
@@ -41,13 +53,23 @@ class GarbageCollector:
         self._tick()
 
     def step(self) -> None:
-        """Collect the young generations, or all of them if the heap has outgrown its limit."""
+        """Collect the young generations, and begin a full collection if the heap has outgrown its limit."""
+        gc.collect(1)
         self._steps += 1
-        if self._steps % HEAP_CHECK_INTERVALS or sys.getallocatedblocks() <= self._blocks_max:
-            gc.collect(1)
-        else:
-            gc.collect()
+        if self._steps % HEAP_CHECK_INTERVALS or self._full_collection is not None:
+            return
+        if sys.getallocatedblocks() > self._blocks_max:
+            self._full_collection = asyncio.create_task(self._collect_all())
+
+    async def _collect_all(self) -> None:
+        try:
+            if self._before_pause is not None:
+                await self._before_pause()
+            began_s, unreachable = time.thread_time(), gc.collect()
+            log.info("full_garbage_collection", cpu_ms=round((time.thread_time() - began_s) * 1000), freed=unreachable)
             self._blocks_max = self._next_limit()
+        finally:
+            self._full_collection = None
 
     def _tick(self) -> None:
         asyncio.get_running_loop().call_later(YOUNG_INTERVAL_S, self._tick)

@@ -72,7 +72,7 @@ async def _run_to_the_end(
         log.info("ready", started_ms=process_age_ms(), version=node.version, sealed=node.sealed)
         on_ready()
         settle_garbage_collector()
-        GarbageCollector(budget_bytes).start()
+        GarbageCollector(budget_bytes, node.hand_over).start()
         await _until(asyncio.Event().wait(), stopping, node.fatal)
     if node.fatal.done() or await _until(node.stop(), asyncio.Event(), node.fatal):
         await node.abandon()

@@ -625,7 +625,7 @@ class Node:
         await self._grpc_health.stop()
         await self._watches.stop()
         await self._close_to_clients(DRAIN_TIMEOUT_S)
-        await self._hand_over()
+        await self.hand_over()
         await self._stop_parts()
         if self._metrics_server is not None:
             await self._metrics_server.stop()
@@ -666,7 +666,8 @@ class Node:
         await self._raft.stop()
         await self._network.stop()
 
-    async def _hand_over(self) -> None:
+    async def hand_over(self) -> None:
+        """Transfer the leadership, if this node has it and another member can take it. A failure is only logged."""
         try:
             status = self._consensus.status()
             if status.role is not Role.LEADER or len(status.peers) < 2:

@@ -38,7 +38,7 @@ async def test_a_node_asked_to_stop_before_it_has_started_stops_in_order(config:
     stopping = asyncio.Event()
     stopping.set()
     node = Node(config)
-    assert await lifecycle._run_to_the_end(node, stopping, cache_bytes(config)) == 0
+    assert await lifecycle._run_to_the_end(node, node.start(), lambda: None, stopping, cache_bytes(config)) == 0
     Node(config)._held.close()  # the folder is free again
 
 
@@ -50,8 +50,10 @@ async def test_a_fatal_error_while_the_node_stops_ends_it_without_closing_the_bo
         node._on_fatal(StorageFailed("the disk refused"))
         await asyncio.Event().wait()
 
-    node._hand_over = hand_over  # type: ignore[method-assign]
-    running = asyncio.create_task(lifecycle._run_to_the_end(node, stopping, cache_bytes(config)))
+    node.hand_over = hand_over  # type: ignore[method-assign]
+    running = asyncio.create_task(
+        lifecycle._run_to_the_end(node, node.start(), lambda: None, stopping, cache_bytes(config))
+    )
     stopping.set()
     async with asyncio.timeout(30):
         assert await running == EXIT_FATAL
