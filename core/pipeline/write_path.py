@@ -6,6 +6,7 @@ A rejected write still consumes a token use, and a rejected login counts toward 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import timedelta
@@ -50,6 +51,9 @@ _DECISION_AGE_MAX = timedelta(seconds=1)
 """A write that waited longer for its lock is authorized again, at the current time."""
 
 
+STAGED_WRITES_MIN = 8
+"""With this many writes in flight, each yields between its stages (see `WritePath._end_stage`)."""
+
 _NO_TURN = nullcontext()
 
 REFUSED_BY = "refused_by"
@@ -76,6 +80,7 @@ class WritePath:
         in_worker: bool = False,
     ) -> None:
         self._in_worker = in_worker
+        self._in_flight = 0
         self._admission = admission
         self._committer = committer
         self._postprocessor = postprocessor
@@ -97,6 +102,7 @@ class WritePath:
         """Commit a request. If its token has a use limit, a rejected request also consumes a use."""
         if call.request.request_id is not None:
             await self._acting.earlier(call)
+        self._in_flight += 1
         try:
             response = await self._authorize_and_commit(call)
         except (Unavailable, OutcomeUnknown, Fatal):
@@ -111,6 +117,8 @@ class WritePath:
             if isinstance(error, Unauthenticated | PermissionDenied):
                 await self._lock_out(call)
             raise
+        finally:
+            self._in_flight -= 1
         if response.refusal:
             raise refusal_error(response)
         return response if call.intent is None else await self._acting.act(call, call.intent, response)
@@ -164,11 +172,14 @@ class WritePath:
         before anything is proposed or rejected, and before a handler calls an external server or serves an
         unauthenticated client.
         """
+        await self._end_stage()
         begun, (admitted, lock_key) = await self._first_admission(call)
         call.lock_key = lock_key
         call.trail.begin_decision()
         if call.open or admitted.route.spec.asks_outside:
             await call.trail.decision()
+        else:
+            await self._end_stage()
 
         async def evaluate(call: Call, txn: Transaction) -> Response:
             effective = admitted
@@ -192,6 +203,14 @@ class WritePath:
             finally:
                 self._postprocessor.ended(call)
                 self._count_login_attempt(call)
+
+    async def _end_stage(self) -> None:
+        """On a busy node, let the other writes of this event loop iteration reach the same point.
+
+        The whole write path does not fit in the CPU's caches, so running one stage for many writes costs less.
+        """
+        if self._in_flight >= STAGED_WRITES_MIN:
+            await asyncio.sleep(0)
 
     async def _first_admission(self, call: Call) -> tuple[Transaction, tuple[Admitted, str]]:
         """Authenticate, route and authorize a write.

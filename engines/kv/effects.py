@@ -128,9 +128,9 @@ def metadata_changes(ctx: HandlerContext, secret: Secret | None) -> list[Effect]
 
     secret: None if it does not exist yet.
     """
-    if not any(declared.effect is TAG for declared in ctx.effects):
-        return []
     sent = _metadata_parameters(ctx)
+    if not sent or not any(declared.effect is TAG for declared in ctx.effects):
+        return []
     key, replicas, tags = ("", (), {}) if secret is None else (secret.key, secret.replicas, secret.custom_metadata)
     is_of_version = any(declared.effect is SET_ATTRIBUTES for declared in ctx.effects)
     changes = {
