@@ -125,10 +125,7 @@ class Exchange(ABC):
                 await self._wait(None)
             return {"type": "http.disconnect"}
         if not self._body and not self.request_complete:
-            self._request_body()
-            deadline = self._stall_deadline()
-            while not (self.buffered_bytes or self.request_complete or self.aborted):
-                await self._wait(deadline)
+            await self._wait_for_body()
         if self.aborted:
             raise ClientDisconnected
         body, self._body = self._body, b""
@@ -136,6 +133,12 @@ class Exchange(ABC):
         if body:
             self.consume(len(body))
         return {"type": "http.request", "body": bytes(body), "more_body": not self._end_delivered}
+
+    async def _wait_for_body(self) -> None:
+        self._request_body()
+        deadline = self._stall_deadline()
+        while not (self._body or self.request_complete or self.aborted):
+            await self._wait(deadline)
 
     def _stall_deadline(self) -> float:
         server = self._connection.server
