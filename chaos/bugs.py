@@ -33,7 +33,7 @@ class KnownBug:
 
 def _before_each_request(code: str) -> Patch:
     """Return a patch that runs `code` before every request. The code can use `self` (the node) and `request`."""
-    old = "        self._handle = self._core.handle\n"
+    old = "        self._handle = self._workers.with_seal_wait(self._core.handle)\n"
     lines = "".join(f"            {line}\n" for line in code.strip().splitlines())
     return Patch(
         "server/node.py",
@@ -41,7 +41,7 @@ def _before_each_request(code: str) -> Patch:
         f"""        async def handle(request):
 {lines}            return await self._core.handle(request)
 
-        self._handle = handle
+        self._handle = self._workers.with_seal_wait(handle)
 """,
     )
 

@@ -92,6 +92,7 @@ class LocalConsensus:
         self.faults: deque[Fault] = deque()
         self.proposed: list[Batch] = []
         self.most_at_once = 0
+        self.commit_turns = 1  # the event loop iterations that a commit takes
         self.members: dict[str, Member] = {
             node_id: Member(node_id=node_id, cluster_address="127.0.0.1:8201", api_address="127.0.0.1:8200")
         }
@@ -201,7 +202,8 @@ class LocalConsensus:
         self._on_their_way.append(batch)
         self.most_at_once = max(self.most_at_once, len(self._on_their_way))
         try:
-            await asyncio.sleep(0)
+            for _ in range(self.commit_turns):
+                await asyncio.sleep(0)
         finally:
             self._on_their_way.remove(batch)
         if fault is Fault.LATE:

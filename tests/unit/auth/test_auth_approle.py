@@ -87,6 +87,7 @@ async def test_logins_wait_for_each_other_only_where_they_count_uses(uses: int, 
     node = await started(secret_id_num_uses=uses)
     made = await secret_id(node)
     await login(node, made["secret_id"])  # makes the entity that the others share
+    node.consensus.commit_turns = 5
     await asyncio.gather(*(login(node, made["secret_id"]) for _ in range(20)))
     assert node.consensus.most_at_once == at_once
 

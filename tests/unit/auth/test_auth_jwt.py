@@ -62,6 +62,7 @@ async def test_many_log_in_at_once_with_one_token(signer: Issuer) -> None:
     node = await node_with(signer)
     shown = token(node, signer)
     await login(node, shown)
+    node.consensus.commit_turns = 5
     await asyncio.gather(*(login(node, shown) for _ in range(20)))
     assert node.consensus.most_at_once == 20
 

@@ -141,11 +141,11 @@ async def test_a_wrapped_secret_id_can_be_named() -> None:
     assert await node.ask("update", "auth/approle/role/ci/secret-id-accessor/lookup", named)
 
 
-async def test_lists_of_revocations_say_their_times_as_people_do() -> None:
+async def test_the_crl_configuration_returns_durations_as_they_were_written() -> None:
     node = await node_with(PkiEngine)
     given = {"expiry": "72h", "ocsp_expiry": "90m", "auto_rebuild_grace_period": "12h"}
     await node.ask("update", "pki/config/crl", given)
-    assert (await node.ask("read", "pki/config/crl")).items() >= (given | {"ocsp_expiry": "1h30m"}).items()
+    assert (await node.ask("read", "pki/config/crl")).items() >= given.items()
 
 
 async def test_a_policy_in_a_certificate_says_where_it_is_explained() -> None:
