@@ -20,6 +20,7 @@ from holdfast.gateways.common.interceptor import Interceptor, with_stall_timeout
 from holdfast.gateways.grpc.frames import PREFIX_BYTES, Encoded, Frames, check_size, frame
 from holdfast.gateways.grpc.metadata import call_of
 from holdfast.gateways.grpc.rpc import Rpc
+from holdfast.gateways.http.exchange import send_error
 from holdfast.proto.errors import DOMAIN, HoldfastError, InvalidArgument, Unimplemented
 
 # Translates Holdfast's errors to gRPC statuses with google.rpc details, as HTTP/2 headers.
@@ -79,6 +80,9 @@ class GrpcGateway:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one call."""
+        if scope.get("http_version", "2") != "2":  # the call would take effect, but its status could not be sent
+            await send_error(send, 505, "gRPC requires HTTP/2: configure the load balancer to use it to the nodes")
+            return
         rpc = self._methods.get(scope["path"])
         try:
             if rpc is None:

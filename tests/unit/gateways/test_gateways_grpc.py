@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import ssl
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -105,6 +106,18 @@ async def test_errors_have_code_message_and_reason_and_an_unexpected_one_reveals
         assert (await refusal(ask(channel, message=b"\xff\xff")))[0] is grpc.StatusCode.INVALID_ARGUMENT
         outcomes = [outcome for _, outcome in front.meter.done]
         assert outcomes == ["NOT_FOUND", "INTERNAL"]
+
+
+async def test_a_call_that_a_proxy_sends_in_http1_is_rejected_before_it_runs(tmp_path: Path) -> None:
+    async with serving(tmp_path) as (front, _, __):
+        context = ssl.create_default_context(cadata=front.ca.decode())
+        reader, writer = await asyncio.open_connection("localhost", front.listener.port, ssl=context)
+        head = f"POST {LIST} HTTP/1.1\r\nHost: a\r\nContent-Type: application/grpc\r\nContent-Length: 5\r\n\r\n"
+        writer.write(head.encode() + bytes(5))
+        status_line = await reader.readline()
+        writer.close()
+        await writer.wait_closed()
+        assert (status_line.split()[1], front.meter.done) == (b"505", [])
 
 
 async def test_a_message_of_a_mebibyte_passes_and_a_larger_one_than_is_taken_in_is_refused(tmp_path: Path) -> None:
