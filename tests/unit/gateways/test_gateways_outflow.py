@@ -13,6 +13,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.aws import responses as aws
 from holdfast.gateways.aws.gateway import AwsGateway
+from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor, Outflow
 from holdfast.gateways.grpc.frames import frame
@@ -102,7 +103,7 @@ async def test_so_they_are_over_http(protocol: str, monkeypatch: pytest.MonkeyPa
     gateway: Any = (
         VaultGateway(interceptor, unused, unused, unused)
         if protocol == "vault"
-        else AwsGateway(interceptor, unused, unused, unused, Runtime().now)
+        else AwsGateway(interceptor, unused, unused, AwsConfig(), Runtime().now)
     )
 
     async def answer(*_request: Any) -> vault.VaultResponse | aws.AwsResponse:
