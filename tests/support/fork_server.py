@@ -87,9 +87,8 @@ class ForkServer:
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._one_at_a_time = threading.Lock()
         with theirs:
-            self._process = subprocess.Popen(
-                [sys.executable, __file__], stdin=theirs, env={**os.environ, "PYTHONPATH": ""}, start_new_session=True
-            )
+            # It inherits PYTHONPATH, through which `make mutants` selects a mutated copy of the source.
+            self._process = subprocess.Popen([sys.executable, __file__], stdin=theirs, start_new_session=True)
 
     def __enter__(self) -> Self:
         return self
