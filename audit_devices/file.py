@@ -7,7 +7,8 @@ a power failure. A partial write is truncated, so the file always ends with a co
 With `file_path=stdout` the lines go to the node's standard output, for container log collectors, and each start begins
 a new hash chain. The node's own log goes to standard error.
 
-Worker process N writes its own file beside the node's: `audit.worker-N.log` for `audit.log`.
+Worker process N writes its own file beside the node's: `audit.worker-N.log` for `audit.log`. If it cannot open that
+file, the main process writes the worker's entries to the node's file.
 """
 
 from __future__ import annotations
@@ -86,6 +87,10 @@ class FileDevice:
         except asyncio.CancelledError:
             # The thread keeps running. A file that it opens later must be closed, or its lock would block every retry.
             opening.add_done_callback(sink.abandon)
+            raise
+        except (OSError, FailedPrecondition) as error:
+            if chain.worker:  # the device's test entry proved only that the node's own file is writable
+                raise SingleWriter from error
             raise
         return sink
 

@@ -118,7 +118,9 @@ class _Enabled:
         chain.name_lines()
         try:
             sink = await kind.open(self.device.settings, chain, node_id=self._node_id)
-        except SingleWriter:
+        except SingleWriter as signal:
+            if isinstance(cause := signal.__cause__, Exception):
+                log.warning("worker_audit_file_not_open", device=self._path, error=describe_error(cause))
             return MainSink(main, self.device.uuid)
         try:
             await sink.write(self._event(OPENED, {}))  # so that a recorded chain is never empty

@@ -351,6 +351,18 @@ async def test_a_worker_serves_nothing_until_the_node_has_recorded_its_chain(tmp
             await read(rig.workers[0])
 
 
+async def test_a_worker_that_cannot_create_its_audit_file_uses_the_file_of_the_node(tmp_path: Path) -> None:
+    main = tmp_path / "audit.log"
+    (tmp_path / "audit.worker-1.log").mkdir()  # like a read-only directory, but also for root
+    async with worker_rig() as rig:
+        await rig.node.ask("update", SECRET, value(1))
+        await enable_audit(rig, main)
+        assert await read(rig.workers[0]) == 1
+        entries = [json.loads(line) for line in main.read_text().splitlines()]
+    reads = [entry["type"] for entry in entries if entry.get("request", {}).get("path") == SECRET]
+    assert (reads, rig.handed_over, verify(main).problems) == (["request", "response"], [], [])
+
+
 async def test_only_the_main_process_writes_audit_entries_to_standard_output(capfd) -> None:
     async with worker_rig() as rig:
         await enable_audit(rig, "stdout")
