@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 import structlog
 
+import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App
@@ -211,7 +212,11 @@ class Supervisor:
             self.metrics.exited(worker.number)
             self._update_readiness()
 
-    def _assign(self, worker: WorkerProcess, sockets: dict[str, list[int]]) -> bytes:
+    def _assign(self, worker: WorkerProcess, sockets: dict[str, list[int]], version: str) -> bytes:
+        """Return a worker's assignment. Kill a worker of another release, since the link has no stable protocol."""
+        if version != holdfast.__version__:
+            worker.kill(f"version {version} is installed, but the node runs {holdfast.__version__}: restart the node")
+            raise HoldfastError(worker.problem)
         config = msgspec.structs.replace(self._config, seal=SealSettings(), hsm=None, snapshots=None)
         has_hsm = self._config.hsm is not None
         return msgspec.msgpack.encode(

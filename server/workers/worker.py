@@ -66,7 +66,7 @@ async def run(descriptor: int) -> NoReturn:
     link = Link(on_closed=partial(os._exit, EXIT_ERROR), on_fatal=report)
     loop = asyncio.get_running_loop()
     await loop.create_unix_connection(lambda: link, sock=socket.socket(fileno=descriptor))
-    assignment = msgspec.msgpack.decode(await link.call("assignment"), type=Assignment)
+    assignment = msgspec.msgpack.decode(await link.call("assignment", holdfast.__version__), type=Assignment)
     config = assignment.config
     harden(inspectable=config.chaos.throwaway)
     configure(config.log, node_id=config.node_id)

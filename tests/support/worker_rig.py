@@ -68,18 +68,21 @@ class WorkerRig:
             on_audit_outage=lambda: None,
         )
         worker.core.main.accepts_batches = True
-        parts = NodeParts(
-            core=node.core,
+        worker.service = WorkerService(ours, self.create_parts())
+        self.workers.append(worker)
+        await worker.core.main.synchronize()
+
+    def create_parts(self) -> NodeParts:
+        """Return the components of the main process that workers use."""
+        return NodeParts(
+            core=self.node.core,
             handle=self._handle,
-            consensus=node.consensus,
+            consensus=self.node.consensus,
             read=self._read,
-            barrier=node.open_barrier,
+            barrier=self.node.open_barrier,
             rate_limiter=self._limiter,
             audit=self.audit,
         )
-        worker.service = WorkerService(ours, parts)
-        self.workers.append(worker)
-        await worker.core.main.synchronize()
 
     async def _handle(self, request: Request) -> Response:
         self.handed_over.append(request)

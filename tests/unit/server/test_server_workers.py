@@ -5,8 +5,10 @@ import json
 import mmap
 import secrets
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
+from structlog.testing import capture_logs
 from support.core_node import request_id
 from support.local_consensus import Fault
 from support.worker_rig import WorkerRig, worker_rig
@@ -33,9 +35,12 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
+from holdfast.server.client_ports import ClientPorts
+from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.metrics import WorkerMetrics, snapshot
 from holdfast.server.workers.routes import ROUTES, worker_engines
+from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.batch import Batch, Precondition, Put
 
 SECRET = "secret/data/db"
@@ -372,6 +377,31 @@ async def test_only_the_main_process_writes_audit_entries_to_standard_output(cap
     chains = [json.loads(line)["chain"] for line in capfd.readouterr().out.splitlines()]
     assert [chain["seq"] for chain in chains] == [1, 2, 3, 4]
     assert len({chain["id"] for chain in chains}) == 1
+
+
+async def test_a_worker_of_another_version_is_killed_before_it_gets_keys(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("holdfast.__version__", "0.0.1")  # the package was upgraded after this process had started
+    tls = TlsFiles(cert_file="unused", key_file="unused", ca_file="unused")
+    config = NodeConfig(
+        node_id="node",
+        data_dir=str(tmp_path),
+        api=ApiConfig(bind="127.0.0.1:1", advertise="localhost:1", tls=tls),
+        cluster=ClusterConfig(bind="127.0.0.1:2", advertise="localhost:2", tls=tls),
+        workers=1,
+    )
+    app = AsyncMock()  # the ports are never opened
+    async with worker_rig() as rig, asyncio.timeout(60):
+        supervisor = Supervisor(config, Runtime())
+        supervisor.attach(rig.create_parts(), app=app, ports=ClientPorts(config, app), leader_address=lambda: "")
+        with capture_logs() as logs:
+            supervisor.start()
+            supervisor.unsealed()
+            try:
+                while not (failures := [entry for entry in logs if entry["event"] == "worker_failed"]):  # noqa: ASYNC110
+                    await asyncio.sleep(0.01)
+            finally:
+                await supervisor.stop(0)
+    assert failures[0]["reason"].endswith("but the node runs 0.0.1: restart the node")
 
 
 async def test_the_limit_on_requests_in_flight_counts_all_processes() -> None:
