@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import msgspec
+import structlog
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
@@ -67,6 +68,8 @@ from holdfast.proto.errors import (
     InvalidArgument,
     Unavailable,
 )
+
+log = structlog.stdlib.get_logger(__name__)
 
 _EXPIRATION_MARGIN_S = 5
 """How long a database user remains valid after its lease expires, to allow for clock skew."""
@@ -156,6 +159,17 @@ _ROLE: Mapping[str, Field] = {
 
 
 class _Connections(Folder[Config]):
+    def __init__(self, connections: Connections) -> None:
+        super().__init__(CONFIG, Config, "connection", "The connection's name.")
+        self._connections = connections
+
+    async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Read a connection, with a warning for each insecure setting."""
+        config, warnings = await self.existing(ctx, view), tuple[str, ...]()
+        with contextlib.suppress(FailedPrecondition, InvalidArgument):  # an unusable connection remains readable
+            warnings = tuple(map(str, await self._connections.risks(config)))
+        return Response(data=self.to_response(ctx.fields["name"], config), warnings=warnings)
+
     def to_response(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
         """Describe a connection in Vault's format, without the password."""
         details: dict[str, Any] = {"connection_url": redact_url(record.connection_url), "username": record.username}
@@ -184,7 +198,6 @@ class _Connections(Folder[Config]):
         }
 
 
-_CONNECTIONS = _Connections(CONFIG, Config, "connection", "The connection's name.")
 _ROLES = Folder(ROLES, Role)
 
 
@@ -212,13 +225,14 @@ class DatabaseEngine:
 
     def __init__(self, connections: Connections | None = None) -> None:
         self._connections = connections or Connections()
+        self._configs = _Connections(self._connections)
         self._root = RootPassword(self._connections)
         self._static = StaticRoles(self._connections)
         self.usage = combine_reports(self._static.usage, self._root.usage)
 
     def paths(self) -> Sequence[PathSpec]:
         return (
-            *_CONNECTIONS.record_paths(
+            *self._configs.record_paths(
                 OperationSpec(
                     self.write_config, "Create or update the connection. Omitted parameters keep their values.", _CONFIG
                 ),
@@ -230,7 +244,7 @@ class DatabaseEngine:
                 "reset/{name}",
                 {Operation.UPDATE: OperationSpec(self.reset, "Reconnect to the database.")},
                 "Resets and verifies a connection.",
-                captures=_CONNECTIONS.captures,
+                captures=self._configs.captures,
             ),
             PathSpec(
                 "reload/{plugin}",
@@ -246,7 +260,7 @@ class DatabaseEngine:
                     )
                 },
                 "Rotates the password of the user that the engine connects as.",
-                captures=_CONNECTIONS.captures,
+                captures=self._configs.captures,
             ),
             *_ROLES.record_paths(
                 OperationSpec(
@@ -296,17 +310,19 @@ class DatabaseEngine:
             (await view.feature_level()).require(FeatureLevel.V0_3, "a negative max_open_connections")
         if after.username_template:
             usernames.check(after.username_template)
-        warnings = insecure.accept(await self._connections.risks(after))
+        # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
+        for warning in insecure.accept(await self._connections.risks(after)):
+            log.warning("insecure_database_connection", connection=name, message=warning)
         if not after.verify_connection:
             save(view, CONFIG, name, after)
-            return Response(warnings=warnings)
+            return Response()
 
         async def record(view: StorageView) -> None:
             if await find(view, CONFIG, name, Config) != before:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
-        return Response(act=Act(do=self._tried(after), record=record), warnings=warnings)
+        return Response(act=Act(do=self._tried(after), record=record))
 
     async def reset(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Verify the configuration with a new connection. Idle connections are closed soon anyway, so none needs a

@@ -124,7 +124,11 @@ async def results(node: CoreNode, path: str, problem: str) -> list[str]:
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.mount}-{case.problem.split()[0]}")
 async def test_an_insecure_setting_warns_until_the_node_forbids_it(case: Case) -> None:
     node, path = await node_with(case.mount), f"{case.mount}/{case.path}"
-    assert case.problem in await write(node, path, case.data)
+    warnings = await write(node, path, case.data)
+    if case.mount == "database":  # Vault and release 0.2.0 respond with 204, which cannot carry a warning
+        assert not warnings
+        warnings = "\n".join((await node.core.handle(node.request("read", path, {}))).warnings)
+    assert case.problem in warnings
     assert await results(node, path, case.problem) == ["warn"]
 
     insecure.export(forbid=True)
