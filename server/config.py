@@ -95,18 +95,20 @@ class ApiConfig(ListenerSettings, frozen=True, kw_only=True, forbid_unknown_fiel
     tls: the default certificate of the listeners and the metrics port. If no listener needs it, it may be omitted, and
         `load` sets it to the peer certificate. Without `ca_file`, the certificate's own chain is the trust anchor.
     advertise: the address that clients connect to; defaults to `bind`.
+    advertise_tls: whether a proxy at `advertise` terminates TLS for a listener with `tls_disable`.
     certificate_bind: a second port with the same settings. If set, the main port requests no client certificates.
     """
 
     tls: TlsFiles = NO_TLS_FILES
     advertise: str = ""
+    advertise_tls: bool = False
     certificate_bind: str = ""
     listeners: tuple[ListenerConfig, ...] = ()
 
     @property
     def scheme(self) -> str:
         """The scheme of the advertised address."""
-        return "http" if self.tls_disable else "https"
+        return "http" if self.tls_disable and not self.advertise_tls else "https"
 
     @property
     def url(self) -> str:
@@ -402,12 +404,16 @@ class CoreSettings(TypedDict, total=False):
     longest_ttl_s: int
     default_ttl_s: int
     cache_bytes: int
+    api_url: str
 
 
 def core_settings(config: NodeConfig) -> CoreSettings:
     """Return the settings of the request path, which the main process and the workers must share."""
     return CoreSettings(
-        longest_ttl_s=longest_ttl_s(config), default_ttl_s=default_ttl_s(config), cache_bytes=cache_bytes(config)
+        longest_ttl_s=longest_ttl_s(config),
+        default_ttl_s=default_ttl_s(config),
+        cache_bytes=cache_bytes(config),
+        api_url=config.api.url,
     )
 
 

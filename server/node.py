@@ -66,6 +66,7 @@ from holdfast.gateways.listener import Gateways
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import identity, plugins
+from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_ports import ClientPorts
@@ -319,6 +320,7 @@ class Node:
             loop("certificate files", self._certificates.reload_if_changed),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
             loop("feature level", self._feature_level.step),
+            loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
             *self._upkeep.loops(loop),
         ]
         if self._schedule is not None:
@@ -418,7 +420,9 @@ class Node:
                 runtime=runtime,
             ).mounts(),
             *RaftPaths(consensus, self._raft, admitted=self._joining.admitted, runtime=runtime).mounts(),
-            *LeadershipPaths(consensus, folder=Path(self._config.data_dir), runtime=runtime).mounts(),
+            *LeadershipPaths(
+                consensus, folder=self._data_dir, runtime=runtime, api_scheme=self._config.api.scheme
+            ).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
             *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
             *self._versions.mounts(),
@@ -579,11 +583,12 @@ class Node:
         )
 
     def _remote_leader_address(self) -> str:
-        """Return the leader's API address, or an empty string if the leader is unknown or is this node."""
+        """Return the leader's API URL, or an empty string if the leader is unknown or is this node."""
         status = self._consensus.status()
         if status.role is Role.LEADER:
             return ""
-        return next((p.member.api_address for p in status.peers if p.member.node_id == status.leader_id), "")
+        leader = next((peer.member for peer in status.peers if peer.member.node_id == status.leader_id), None)
+        return f"{self._config.api.scheme}://{leader.api_address}" if leader else ""
 
     def reload_certificates(self) -> None:
         """Reload the certificates (SIGHUP)."""

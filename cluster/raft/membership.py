@@ -71,6 +71,14 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
             return self
         return self.without(node_id).with_learner(msgspec.structs.replace(member, voter=voter))
 
+    def with_api_address(self, node_id: str, api_address: str) -> Configuration:
+        """Return a copy in which a member has another API address."""
+        members = (
+            msgspec.structs.replace(member, api_address=api_address) if member.node_id == node_id else member
+            for member in self.members
+        )
+        return msgspec.structs.replace(self, members=tuple(members))
+
     def without(self, node_id: str) -> Configuration:
         """Return a copy without the member."""
         return msgspec.structs.replace(

@@ -633,6 +633,16 @@ class RaftNode:
 
         return await self._change_members(change, timeout_s)
 
+    async def set_api_address(self, node_id: str, api_address: str, *, timeout_s: float) -> int:
+        """Change the address at which clients reach a member. Returns and raises like `remove_member`."""
+
+        def change(configuration: Configuration) -> Configuration:
+            if configuration.member(node_id) is None:
+                raise NotFound("no member has this node id; see the list of peers")
+            return configuration.with_api_address(node_id, api_address)
+
+        return await self._change_members(change, timeout_s)
+
     def autopilot_state(self) -> AutopilotState:
         """Return the leader's view of the members' health. Raises NotLeader."""
         machine = self._running()

@@ -67,7 +67,7 @@ _PROBE_BYTES_MAX = 8 * 1024
 class VaultGateway:
     """The ASGI application for paths under `/v1/`.
 
-    handle: `Core.handle`. leader_address: returns the leader's API address; empty if it is unknown or this node leads.
+    handle: `Core.handle`. leader_address: returns the leader's API URL; empty if it is unknown or this node leads.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class VaultGateway:
         if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
             follow = partial(stream_log, self._handle, parsed.data, receive)
             return await self._interceptor.serve(MONITOR_ENTRY, _call_of, source, follow, send)
-        if _wants_redirect(headers) and (leader := self._leader_address()):
+        if _wants_redirect(headers) and (leader := self._leader_address()) and not _is_downgrade(leader, scope):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
             reply = partial(self._serve_large, body, partial(_parse, scope, headers, path))
@@ -238,7 +238,18 @@ def _wants_redirect(headers: Mapping[str, str]) -> bool:
     return headers.get("stay", "").lower() in ("1", "t", "true")
 
 
+def _is_downgrade(url: str, scope: Scope) -> bool:
+    """Return whether a redirect to `url` would move a client from TLS to plain HTTP. Such a request is forwarded.
+
+    X-Forwarded-Proto is accepted from any sender, because it can only prevent a redirect.
+    """
+    return url.startswith("http://") and (
+        scope["scheme"] == "https"
+        or any(name == b"x-forwarded-proto" and b"https" in value.lower() for name, value in scope["headers"])
+    )
+
+
 def _location(leader: str, scope: Scope) -> bytes:
     path: bytes = scope["raw_path"]
     query: bytes = scope["query_string"]
-    return b"https://" + leader.encode() + path.partition(b"?")[0] + (b"?" + query if query else b"")
+    return leader.encode() + path.partition(b"?")[0] + (b"?" + query if query else b"")

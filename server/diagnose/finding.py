@@ -9,7 +9,7 @@ from functools import cached_property
 from pathlib import Path
 
 from holdfast.server import identity
-from holdfast.server.config import NodeConfig
+from holdfast.server.config import NodeConfig, parse_address
 from holdfast.server.diagnose.locks import held_by_a_process
 from holdfast.server.diagnose.node_status import NodeStatus, ask
 
@@ -98,7 +98,11 @@ class Context:
     @cached_property
     def own_status(self) -> NodeStatus:
         """The status that this node reports, if it is running."""
-        return self._ask(self.config.api.advertise)
+        api = self.config.api
+        if not (api.tls_disable and api.advertise_tls):
+            return self._ask(api.advertise)
+        bind = parse_address(api.bind)  # the advertised address belongs to a proxy
+        return self._ask(f"127.0.0.1:{bind.port}" if bind.unspecified else api.bind)
 
     @cached_property
     def answers(self) -> dict[str, NodeStatus]:

@@ -208,8 +208,8 @@ class AutomaticJoin:
             raise NoLeader("the cluster has no leader")
         member = self._requested_member(node_id, payload)
         for known in (peer.member for peer in self._raft.status().peers):
-            if msgspec.structs.replace(known, voter=True) == member:
-                return
+            if (known.node_id, known.cluster_address) == (node_id, member.cluster_address):
+                return  # if its API address is new, the member reports it once it has the log
             if known.node_id == node_id or known.cluster_address == member.cluster_address:
                 raise AlreadyExists(
                     f"{known.node_id} is a member at {known.cluster_address}: use another node id and address, or"

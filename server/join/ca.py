@@ -24,12 +24,14 @@ class JoinEnvironment:
     cluster_ca: the CAs that authenticate peers (PEM).
     api_ca: the CA in the API bundle that directly signed the API certificate, or None.
     members: returns the cluster's members as known to this node.
+    api_uses_tls: whether the advertised listener uses TLS.
     """
 
     cluster_name: str
     cluster_ca: bytes
     api_ca: x509.Certificate | None
     members: Callable[[], Sequence[Member]]
+    api_uses_tls: bool = True
 
 
 class CaPaths:

@@ -36,7 +36,7 @@ from holdfast.proto.v1.join_pb2_grpc import JoinServiceStub
 from holdfast.server.config import parse_address
 from holdfast.server.config_file import parse
 from holdfast.server.join import join_token
-from holdfast.server.join.join_token import JoinToken
+from holdfast.server.join.join_token import TLS_REQUIRED, JoinToken
 from holdfast.server.pki import new_key, write_new
 
 CONNECT_S, CALL_S = 5.0, 30.0
@@ -135,7 +135,8 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
     try:
         leaf_pem = ssl.get_server_certificate((host, port), timeout=CONNECT_S)
     except (OSError, ValueError) as error:
-        raise Unavailable(f"no TLS server responds at {address} ({type(error).__name__})") from None
+        advice = f". If that node has tls_disable: {TLS_REQUIRED}" if isinstance(error, ssl.SSLError) else ""
+        raise Unavailable(f"no TLS server responds at {address} ({type(error).__name__}){advice}") from None
     leaf = x509.load_pem_x509_certificate(leaf_pem.encode())
     # gRPC accepts the pinned leaf certificate as a root; the override satisfies host name verification.
     options = [("grpc.ssl_target_name_override", name) for name in _names(leaf)[:1]]

@@ -103,6 +103,8 @@ class _Tokens:
         )
 
     async def _create(self, ctx: HandlerContext, view: StorageView) -> Response:
+        if not self._environment.api_uses_tls:
+            raise FailedPrecondition(f"this node's API listener has tls_disable, and {join_token.TLS_REQUIRED}")
         authority = self._environment.api_ca
         if authority is None:
             raise FailedPrecondition(

@@ -18,6 +18,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from holdfast.server import printed_token
 from holdfast.server.pki import issued_by
 
+TLS_REQUIRED = (
+    "a join token is only sent over TLS; enable TLS on the listener, or add the new node through the cluster port"
+    " with cluster.retry_join or `holdfast operator raft join`"
+)
+
 PREFIX = "hfj1."
 SECRET_BYTES = 32
 TOKEN_CHARS_MAX = 8192

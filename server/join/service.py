@@ -46,6 +46,7 @@ class Joining:
                 cluster_ca=Path(config.cluster.tls.ca_file).read_bytes(),
                 api_ca=self.api_ca,
                 members=self._members,
+                api_uses_tls=not config.api.tls_disable,
             )
         )
 

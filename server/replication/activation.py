@@ -8,20 +8,28 @@ import binascii
 import json
 import ssl
 from collections.abc import Callable
+from pathlib import Path
 
 import msgspec
 
+from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Site
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
+from holdfast.server.config import NodeConfig, client_listeners
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.redacted import Redacted
 
 PATH = "sys/replication/dr/primary/activate"
+
+TLS_REQUIRED = (
+    "activation transfers the root key, so it needs TLS; give the primary's nodes a listener with TLS, and pass its"
+    " address to the secondary as primary_api_addr"
+)
 
 RESPONSE_TIMEOUT_S = 20.0
 RESPONSE_BYTES_MAX = 1024 * 1024
@@ -64,6 +72,18 @@ class ActivationResponse(msgspec.Struct, frozen=True):
         return f"<ActivationResponse to {self.secondary_id}>"
 
 
+def read_api_authority(config: NodeConfig) -> str:
+    """Return the PEM certificates with which a secondary verifies this node, or "" if no listener uses TLS."""
+    files = [config.api.tls.ca_file]
+    if config.api.tls_disable:
+        listeners = client_listeners(config).values()
+        chains = [item.tls_cert_file for item in listeners if not item.tls_disable and item.socket_path is None]
+        if not chains and not (config.api.advertise_tls and config.api.tls != config.cluster.tls):
+            return ""  # a proxy that terminates TLS can be verified only if api.tls names its CA
+        files += chains
+    return "".join(certificates(Path(file).read_bytes()) for file in dict.fromkeys(files))
+
+
 def pack(message: ActivationRequest | ActivationResponse) -> str:
     """Encode a message as a string for a JSON field."""
     return base64.b64encode(msgspec.msgpack.encode(message)).decode()
@@ -93,7 +113,10 @@ def activate(
         except Unavailable as error:
             problems.append(f"{address}: {error.message}")
             report_problem(problems[-1])
-    raise Unavailable(f"no node of the primary could be reached ({'; '.join(problems)})")
+    raise Unavailable(
+        f"no node of the primary could be reached ({'; '.join(problems)}). If those addresses have tls_disable:"
+        f" {TLS_REQUIRED}"
+    )
 
 
 def _send_request(address: str, context: ssl.SSLContext, request: ActivationRequest) -> ActivationResponse:

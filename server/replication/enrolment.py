@@ -21,7 +21,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import PendingKey, wrap
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.config import parse_address
 from holdfast.server.replication import activation, secondary_token
 from holdfast.server.replication.activation import ActivationRequest, ActivationResponse
@@ -38,7 +38,7 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class Enrolment:
-    """Issues and redeems secondary tokens. api_authority: the PEM CA certificate of the nodes' API ports."""
+    """Issues and redeems secondary tokens. api_authority: the result of `activation.read_api_authority`."""
 
     def __init__(
         self,
@@ -66,6 +66,8 @@ class Enrolment:
 
         public_key: the result of `public_key` on the only cluster that may use the token; empty for any cluster.
         """
+        if not self._api_authority:
+            raise FailedPrecondition(f"every listener of this node has tls_disable, but {activation.TLS_REQUIRED}")
         key = _decode_public_key(public_key) if public_key.strip() else b""
         secret = await self._replication.transitions.invite(name, ttl_s=ttl_s, mode=mode, public_key=key)
         site = self._replication.site()
@@ -177,6 +179,8 @@ def _decode_public_key(public_key: str) -> bytes:
 
 def _api_address(text: str) -> str:
     """Normalize a URL or address to host:port."""
+    if text.strip().lower().startswith("http://"):
+        raise InvalidArgument(f"primary_api_addr uses http://, but {activation.TLS_REQUIRED}", field="primary_api_addr")
     bare = text.strip().removeprefix("https://").rstrip("/")
     try:
         parse_address(bare)

@@ -25,6 +25,7 @@ from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.config import NodeConfig
 from holdfast.server.member_version import query_supported_level, serve_supported_level
+from holdfast.server.replication.activation import read_api_authority
 from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
@@ -167,7 +168,7 @@ class NodeReplication(Replication):
             raft=self._raft,
             consensus=self._proposing,
             seal=seal,
-            api_authority=certificates(Path(self._config.api.tls.ca_file).read_bytes()),
+            api_authority=read_api_authority(self._config),
             event=event,
             check_members=self.check_members,
             runtime=self._runtime,

@@ -21,7 +21,7 @@ from holdfast.server.sys import sys_mount
 class LeadershipPaths:
     """Serves the leadership and host paths.
 
-    folder: the node's data folder. api_scheme: http if this node, and so presumably every node, has `tls_disable`.
+    folder: the node's data folder. api_scheme: the scheme that this node advertises, which is assumed for all nodes.
     """
 
     def __init__(self, consensus: Consensus, *, folder: Path, runtime: Runtime, api_scheme: str = "https") -> None:

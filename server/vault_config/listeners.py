@@ -29,7 +29,11 @@ class Listener(NamedTuple):
 
 
 class Network(NamedTuple):
-    """A node's listeners and addresses. main: the listener that clients are told about, which listens on `bind`."""
+    """A node's listeners and addresses.
+
+    main: the listener that clients are told about, which listens on `bind`.
+    api_uses_tls: whether `api_addr` begins with https://.
+    """
 
     main: Listener
     others: list[Listener]
@@ -37,6 +41,7 @@ class Network(NamedTuple):
     api: Address
     cluster_bind: Address
     cluster: Address
+    api_uses_tls: bool
 
 
 def read_url(block: Block, key: str, *, override: str = "", default_port: int = 0) -> Address | None:
@@ -59,6 +64,7 @@ def read_network(top: Block) -> Network:
     duration = top.text("default_max_request_duration")
     listeners = [_read_listener(block, duration) for block in top.blocks("listener", labelled=True)]
     api = read_url(top, "api_addr", override="VAULT_API_ADDR")
+    api_uses_tls = top.address("api_addr", override="VAULT_API_ADDR").lower().startswith("https://")
     tcp = [(listener.address, listener) for listener in listeners if listener.address is not None]
     if not tcp:
         top.reject("listener", 'missing; add a listener "tcp" block')
@@ -76,7 +82,8 @@ def read_network(top: Block) -> Network:
     if cluster == api:
         cluster = Address(cluster.host, cluster_bind.port)
         top.warn("cluster_addr", f"is the address for clients, so {format_address(cluster)} is advertised instead")
-    return Network(main, [other for other in listeners if other is not main], bind, api, cluster_bind, cluster)
+    others = [other for other in listeners if other is not main]
+    return Network(main, others, bind, api, cluster_bind, cluster, api_uses_tls)
 
 
 def _advertised(top: Block, key: str, configured: Address | None, bind: Address, host: str) -> Address:

@@ -98,6 +98,8 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
 def _api_section(network: Network, ca_file: str) -> dict[str, Any]:
     settings = dict(network.main.settings)
     api = {"bind": settings.pop("bind"), "advertise": format_address(network.api)}
+    if settings.get("tls_disable") and network.api_uses_tls:
+        api["advertise_tls"] = True
     if "tls_cert_file" in settings:
         tls = {"cert_file": settings.pop("tls_cert_file"), "key_file": settings.pop("tls_key_file")}
         api["tls"] = tls | ({"ca_file": ca_file} if ca_file else {})

@@ -26,7 +26,7 @@ class NodeHints(msgspec.Struct, frozen=True, kw_only=True):
     """State of the main process that a worker may see late. No safety property depends on it.
 
     accepts_batches: the node is the leader, and not a secondary.
-    leader_address: where to redirect a client that asks for the leader; empty if this node leads or no node does.
+    leader_address: the leader's API URL, for redirects; empty if this node leads or no node does.
     log_levels: the levels that were set through `sys/loggers`.
     """
 

@@ -6,6 +6,7 @@ api.tls.cert_file: The PEM certificate of the client port. `api.tls` may be omit
 api.tls.key_file: The PEM private key of the client port.
 api.tls.ca_file: The PEM certificate of the CA that issued `api.tls.cert_file`. Defaults to the chain in that file.
 api.advertise: The `host:port` that clients are told to use. Defaults to `api.bind`.
+api.advertise_tls: With `api.tls_disable`, a proxy at `api.advertise` terminates TLS, so the node advertises `https://` URLs.
 api.certificate_bind: A second client port, which is then the only one that requests [client certificates](../auth-methods/cert.md).
 api.tls_disable: Serve plain HTTP. Tokens and secrets then cross the network unencrypted.
 api.tls_optional: Accept both TLS and plain HTTP. Only development mode sets it; node.yaml cannot.

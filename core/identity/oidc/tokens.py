@@ -113,8 +113,14 @@ async def _role_keys(store: Store) -> list[Key]:
 
 async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
     store, client_id = Store(view), ctx.data["client_id"]
-    expected = {"issuer": await issuer_of(store, ctx), **({"audience": client_id} if client_id else {})}
+    expected = {"audience": client_id} if client_id else {}
+    if (await store.config()).issuer:
+        expected["issuer"] = await issuer_of(store, ctx)
     payload = signing.verify(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
+    # The default issuer has the address of the node that signed the token, so only its path is compared. The path
+    # excludes the ID tokens of OIDC providers, which may be signed with the same keys.
+    if payload is not None and not str(payload.get("iss")).endswith(f"/v1/{ctx.scope.path}identity/oidc"):
+        payload = None
     entity = None if payload is None else await directory(view).moved(str(payload.get("sub")))
     if entity is None or entity.disabled:
         return as_json({"active": False, "error": "the token is not valid, has expired, or has another audience"})

@@ -122,3 +122,36 @@ async def test_a_secret_that_is_read_often_is_answered_in_the_same_bytes() -> No
         bodies.add(re.sub(rb'"request_id":"[0-9a-f]+"', b'"request_id":""', body))
     assert len(bodies) == 1
     assert loads(bodies.pop())["data"]["data"] == loads(data)
+
+
+@pytest.mark.parametrize(
+    ("scheme", "proxy_scheme", "leader", "redirected"),
+    [
+        ("http", b"http", "http://leader:8200", True),
+        ("http", b"http", "https://leader:8200", True),
+        ("https", b"", "https://leader:8200", True),
+        ("https", b"http", "http://leader:8200", False),
+        ("http", b"HTTPS", "http://leader:8200", False),
+    ],
+)
+async def test_a_redirect_never_moves_a_client_from_tls_to_plain_http(
+    scheme: str, proxy_scheme: bytes, leader: str, *, redirected: bool
+) -> None:
+    sent = list[Event]()
+
+    async def handle(_: Request) -> Response:
+        return Response()
+
+    async def receive() -> Event:
+        return {"type": "http.request", "body": b"", "more_body": False}
+
+    async def send(event: Event) -> None:
+        sent.append(event)
+
+    unused: Any = None
+    headers = [(b"x-vault-no-request-forwarding", b"true"), (b"x-forwarded-proto", proxy_scheme)]
+    scope = {"method": "PUT", "raw_path": b"/v1/a", "query_string": b"", "headers": headers, "extensions": {}}
+    interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
+    await VaultGateway(interceptor, handle, unused, lambda: leader)(scope | {"scheme": scheme}, receive, send)
+    expected = (307, f"{leader}/v1/a".encode()) if redirected else (204, None)
+    assert (sent[0]["status"], dict(sent[0]["headers"]).get(b"location")) == expected

@@ -118,6 +118,15 @@ def test_the_listeners_certificate_authenticates_a_node_only_if_it_is_issued_to_
         assert config.cluster.tls.ca_file != config.api.tls.ca_file
 
 
+def test_an_https_api_addr_in_front_of_a_plain_listener_stays_https() -> None:
+    assert read(CHART + 'api_addr = "https://vault.example"').api.url == "https://vault.example:443"
+
+
+@pytest.mark.parametrize(("period", "interval_s"), [("30m", 1800), ("none", 0)])
+def test_usage_gauge_period_sets_the_usage_interval(period: str, interval_s: int) -> None:
+    assert read(CHART + f'telemetry {{ usage_gauge_period = "{period}" }}').telemetry.usage_interval_s == interval_s
+
+
 @pytest.mark.parametrize("prefix", ["VAULT", "BAO"])
 def test_the_configuration_of_the_helm_charts_takes_its_addresses_from_the_environment(
     monkeypatch: pytest.MonkeyPatch, prefix: str

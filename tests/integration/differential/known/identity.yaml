@@ -10,7 +10,3 @@
   fields: [status]
   difference: Setting a provider's issuer returns 204 instead of 200 with a warning.
   reason: The warning reports no problem.
-- requests: ["* identity/oidc/*"]
-  fields: [status, "*.issuer"]
-  difference: Discovery and identity tokens need an `issuer` in `identity/oidc/config`.
-  reason: A node does not default to its own address.
