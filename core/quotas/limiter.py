@@ -19,7 +19,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
 from holdfast.core.quotas.token_buckets import Buckets, Limit, Refusal
 from holdfast.core.request import Request
-from holdfast.proto.errors import Overloaded
+from holdfast.proto.errors import InvalidArgument, Overloaded
 from holdfast.storage.transaction import Transaction
 
 QUOTAS_NAME, RULES_NAME = "quotas", "rules"
@@ -65,13 +65,26 @@ class RateLimiter:
         """The number of token buckets in memory."""
         return len(self._buckets)
 
-    async def idle(self, txn: Transaction) -> bool:
-        """Return True if no rate limit can apply: there are no namespaces and the root has no limits."""
-        return not (await stored_namespaces(txn)).by_path and not (await txn.parsed(_ROOT_RULES, _compiled)).limits
+    async def idle(self, txn: Transaction, requests: Sequence[Request]) -> bool:
+        """Return True if no rate limit can apply to these requests: their namespaces and all ancestors have none."""
+        if (await txn.parsed(_ROOT_RULES, _compiled)).limits:
+            return False
+        namespaces = await stored_namespaces(txn)
+        if not namespaces.by_path:
+            return True
+        try:
+            scopes = {(scope := namespaces.locate(each.namespace, each.path).scope).id: scope for each in requests}
+        except InvalidArgument:
+            return False
+        for scope in scopes.values():
+            for ancestor in namespaces.from_root(scope)[1:]:
+                if (await txn.parsed(rules_path(ancestor), _compiled)).limits:
+                    return False
+        return True
 
     async def admit(self, request: Request, txn: Transaction) -> Refused | None:
         """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay."""
-        if await self.idle(txn):
+        if await self.idle(txn, (request,)):
             return None
         namespaces = await stored_namespaces(txn)
         place = namespaces.locate(request.namespace, request.path)

@@ -76,7 +76,7 @@ class ReadBatch:
         """
         self._txn, self._decided_at = self._begin(), self._now()
         self._time = rfc3339(self._decided_at)
-        return limiter is None or await limiter.idle(self._txn)
+        return limiter is None or await limiter.idle(self._txn, self.requests)
 
     async def serve_cached_responses(self, indexes: Sequence[int]) -> None:
         """Serve response cache hits. Secret data is never cached in plaintext, so decrypt it and add it to each

@@ -129,6 +129,33 @@ async def test_limits_of_the_namespaces_above_hold_as_well() -> None:
     assert await node.let_in("secret/data/a") == 20
 
 
+async def test_a_namespace_s_limit_slows_only_its_own_reads_and_holds_for_cached_responses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    node = await Limited().bootstrap()
+    for namespace in ("limited", "free"):
+        await node.ask("update", f"sys/namespaces/{namespace}")
+    await node.ask("update", "sys/namespaces/child", namespace="limited")
+    for namespace in ("free", "limited/child"):
+        await node.ask("update", "sys/mounts/kv", {"type": "kv"}, namespace=namespace)
+        await node.ask("update", "kv/data/a", {"data": {"in": namespace}}, namespace=namespace)
+        assert await node.let_in("kv/data/a", 3, namespace=namespace) == 3
+    await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 4}, namespace="limited")
+    assert await node.let_in("kv/data/a", 3, namespace="free") == 3
+    counted, admit = [], RateLimiter.admit
+
+    async def counting(self, request, txn):
+        counted.append(request.namespace)
+        return await admit(self, request, txn)
+
+    monkeypatch.setattr(RateLimiter, "admit", counting)
+    for _ in range(5):
+        assert (await node.ask("read", "kv/data/a", namespace="free"))["data"] == {"in": "free"}
+    assert not counted, "cached reads in a namespace without limits take the individual path"
+    assert await node.let_in("kv/data/a", namespace="limited/child") == 4
+    assert await node.let_in("limited/child/kv/data/a") == 0
+
+
 async def test_exempt_paths_and_the_quotas_themselves_are_never_limited() -> None:
     node = await Limited().bootstrap()
     await node.limit("all", rate=0.001)

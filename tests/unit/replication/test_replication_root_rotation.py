@@ -127,7 +127,7 @@ async def test_the_first_primary_cannot_store_rotated_keys_under_its_original_ro
         await revoke(paris, standing(paris).secondaries[0].id)
         await paris.rotate_root_key()
         stored = london.raft.state.values([KEYRING_KEY])
-        with pytest.raises(FailedPrecondition, match="earlier secondaries know its root key"):
+        with pytest.raises(FailedPrecondition, match="former secondaries know its root key"):
             await london.follow(paris)
         assert london.raft.state.values([KEYRING_KEY]) == stored
 
