@@ -55,19 +55,21 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
     leave: bool = False
+    unverified: bool = False
+    """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
 
     def __repr__(self) -> str:
         return f"_ForwardedRequest(id={self.id!r})"
 
 
-_AS_IT_IS = tuple(name for name in _ForwardedRequest.__struct_fields__ if name != "data")
+_AS_IT_IS = tuple(name for name in _ForwardedRequest.__struct_fields__ if name not in ("data", "unverified"))
 """The fields of a Request that are copied unchanged into the message that forwards it to the leader."""
 
 
-def encode_request(request: Request) -> bytes:
-    """Encode a request for forwarding."""
+def encode_request(request: Request, *, unverified: bool = False) -> bytes:
+    """Encode a request for forwarding. unverified: see `_ForwardedRequest`."""
     fields = {name: getattr(request, name) for name in _AS_IT_IS}
-    return msgspec.msgpack.encode(_ForwardedRequest(data=dumps(request.data).encode(), **fields))
+    return msgspec.msgpack.encode(_ForwardedRequest(data=dumps(request.data).encode(), unverified=unverified, **fields))
 
 
 def decode_request(payload: bytes, *, forwarded_by: str) -> Request:
@@ -89,9 +91,14 @@ def decode_response(payload: bytes) -> Response:
 
 
 class PeerForwarder:
-    """Forwards the core's requests to the leader over the peer port."""
+    """Forwards the core's requests to the leader over the peer port.
 
-    def __init__(self, calls: PeerCalls, metrics: Metrics) -> None:
+    has_auth_plugins: whether the nodes load plug-in auth methods. On 0.2.0 these expect that the TLS handshake has
+        verified the client's certificate, so such a leader receives none. Its built-in `cert` method verifies it.
+    """
+
+    def __init__(self, calls: PeerCalls, metrics: Metrics, *, has_auth_plugins: bool = False) -> None:
+        self._has_auth_plugins = has_auth_plugins
         self._calls = calls
         self._metrics = metrics
 
@@ -109,13 +116,17 @@ class PeerForwarder:
             self._metrics.forward_done(outcome)
 
     async def _request(self, leader_id: str, request: Request, name: str = CORE_REQUEST) -> Response:
-        payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
+        unverified = self._has_auth_plugins and bool(request.certificates)
+        encode = partial(encode_request, unverified=True) if unverified else encode_request
+        payload = await json_worker.run_if(is_expensive_value(request.data), encode, request)
         try:
             reply = await self._call(leader_id, name, payload, request.timeout_s)
         except InvalidArgument as error:
-            if not (request.ignore_unknown and error.message.startswith(_UNDECODABLE_IN_0_2)):
+            if not ((request.ignore_unknown or unverified) and error.message.startswith(_UNDECODABLE_IN_0_2)):
                 raise
-            return await self._request(leader_id, msgspec.structs.replace(request, ignore_unknown=False), name)
+            certificates = () if unverified else request.certificates
+            compatible = msgspec.structs.replace(request, ignore_unknown=False, certificates=certificates)
+            return await self._request(leader_id, compatible, name)
         return await json_worker.parse(reply, decode_response, reply)
 
     async def _act(self, leader_id: str, request: Request) -> Response:

@@ -340,7 +340,11 @@ class Node:
             barrier=self._barrier,
             engines=plugins.served(self._plugins, "secret"),
             methods=plugins.served(self._plugins, "auth"),
-            forwarder=PeerForwarder(self._network, self._metrics),
+            forwarder=PeerForwarder(
+                self._network,
+                self._metrics,
+                has_auth_plugins=any(plugin.kind == "auth" and not plugin.builtin for plugin in self._plugins),
+            ),
             audit=self._auditing.devices,
             system=[
                 *audit_mounts(self._auditing.devices),

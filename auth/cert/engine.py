@@ -268,9 +268,7 @@ def _check_role(role: Role) -> Sequence[str]:
     if not bindings.is_authority(first) and not any(
         certificate.subject == first.issuer for certificate in (first, *others)
     ):
-        return (
-            ("clients can present this certificate only if a role also contains its CA: append the CA certificate"),
-        )
+        return ("the role lacks this certificate's CA, which verifies CRLs and OCSP responses: append the CA",)
     return ()
 
 

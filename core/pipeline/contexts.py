@@ -12,6 +12,7 @@ import msgspec
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import Route
+from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
@@ -75,7 +76,7 @@ class Contexts:
             as_stored=call.request.as_stored,
             sorted_lists=call.request.lenient,
             vault_api=call.request.lenient,
-            certificates=call.request.certificates,
+            certificates=_select_certificates(call.request, route),
             compute=self.compute(call, route),
             auth_mounts=auth_mounts,
             allows=partial(self.effects.allows, routed),
@@ -115,7 +116,7 @@ class Contexts:
             as_stored=request.as_stored,
             sorted_lists=request.lenient,
             vault_api=request.lenient,
-            certificates=request.certificates,
+            certificates=_select_certificates(request, route),
             compute=compute or Memo(self._workers),
             allows=partial(self.effects.allows, routed),
             check_effect=check_effect or partial(self.effects.denial, routed),
@@ -133,3 +134,10 @@ class Contexts:
 def view_of(txn: Transaction, route: Route) -> StorageView:
     """Return the storage view for the handler of a route."""
     return txn if route.path_spec.tree else txn.view(route.view_prefix)
+
+
+def _select_certificates(request: Request, route: Route) -> tuple[str, ...]:
+    """Return the client's certificate chain, unless the route is a secrets engine's: only auth methods verify it."""
+    if request.certificates and route.mount is not None and route.mount.kind is Kind.SECRET:
+        return ()
+    return request.certificates

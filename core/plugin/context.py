@@ -162,8 +162,9 @@ class HandlerContext(msgspec.Struct, frozen=True):
     wrap_ttl_s: the response-wrapping TTL in seconds; 0 for no wrapping.
     remote_address: the client's "host:port"; empty if unknown.
     as_stored: whether the response may contain a `StoredJson`.
-    certificates: the client's verified TLS certificate chain as PEM, leaf first. Only for auth methods; empty if the
-        client presented none.
+    certificates: the client's TLS certificate chain as PEM, leaf first. Only for auth methods; empty if the client
+        presented none. The leaf is verified for a plug-in's handlers and `login_of_holder` (`TakesCertificates`). It is
+        unverified for hooks that run before the handler, such as `alias` and `exists`, and for built-in methods.
     compute: runs expensive work in a thread.
     auth_mounts: the UUIDs of the auth methods in the request's and the caller's namespaces. For the core's own engines.
     make_password: generates a password from one of the namespace's password policies.
