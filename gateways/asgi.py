@@ -1,4 +1,7 @@
-"""The interface between the protocols and the HTTP server: ASGI 3 with the trailers and TLS extensions."""
+"""The interface between the protocols and the HTTP server: ASGI 3 with the trailers and TLS extensions.
+
+One addition: `discard_body` in `http.response.start` makes the HTTP/2 server discard the rest of the request body.
+"""
 
 from __future__ import annotations
 

@@ -69,6 +69,7 @@ def _packed(detail: Message) -> any_pb2.Any:
 _TYPE = (b"content-type", b"application/grpc")
 _OK: Event = {"type": "http.response.trailers", "headers": [(b"grpc-status", b"0")]}
 _START: Event = {"type": "http.response.start", "status": 200, "headers": [_TYPE], "trailers": True}
+_START_AND_DISCARD: Event = {**_START, "discard_body": True}  # nothing reads what a client sends during a watch
 
 
 class GrpcGateway:
@@ -114,7 +115,7 @@ class GrpcGateway:
             try:
                 if not started:
                     started = True
-                    await send(_START)
+                    await send(_START if rpc.client_streams else _START_AND_DISCARD)
                 await with_stall_timeout(send(body))
             except OSError:  # the client disconnected, and this call is about to be cancelled
                 raise asyncio.CancelledError from None

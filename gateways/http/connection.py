@@ -23,7 +23,7 @@ TURN_BYTES = 64 * 1024
 """How many bytes of one connection are processed per event loop iteration, so that no client can block the loop."""
 
 HEAD_TIMEOUT_S = 30.0
-"""How long a client may take for the TLS handshake, and for the head of an HTTP/1 request."""
+"""How long a client may take from connecting to its first HTTP/1 head or HTTP/2 preface, and for each later head."""
 
 LINGER_S = 5.0
 """How long a closing connection discards input. Closing a socket with unread input would destroy the last response."""
@@ -192,7 +192,6 @@ class Connection(asyncio.Protocol):
             self.scheme = "https"
             self.extensions["tls"] = {"client_cert_chain": self._tls.get_client_certificates()}
             self._process = self._decrypt
-            self.mark_idle()
             self._decrypt(b"")
 
     def _decrypt(self, data: bytes) -> None:

@@ -121,7 +121,6 @@ class Http1:
         self._previous_fields: _Fields | None = None
         """Most clients send the same header lines with every request, so the last ones are not parsed again."""
         self.keep_alive = True
-        connection.mark_idle()
 
     def feed(self, data: bytes) -> None:
         """Process received bytes."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import re
 import struct
+from collections import deque
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -38,6 +39,12 @@ CONNECTION_WINDOW = 4 * STREAM_WINDOW
 
 FRAME_BYTES_MAX = 16 * 1024
 CACHED_REQUESTS_MAX = 4
+REMEMBERED_RESETS_MAX = 64
+
+UPLOAD_RESET_DELAY_S = 0.5
+"""The time between an early response and the reset that stops the upload. curl 7.88 discards the response if both
+arrive together.
+"""
 
 _DATA, _HEADERS, _PRIORITY, _RST_STREAM, _SETTINGS, _PUSH_PROMISE, _PING, _GOAWAY, _WINDOW_UPDATE, _CONTINUATION = (
     range(10)
@@ -98,6 +105,8 @@ class Http2:
         """A stream stays here until its task ends, so resetting streams does not evade the limit on streams."""
         self._requests: dict[bytes, _Request] = {}
         """Parsed requests by header block. A block means the same until the decoder's table changes."""
+        self._reset_ids: deque[int] = deque(maxlen=REMEMBERED_RESETS_MAX)
+        """The streams that the server has reset most recently. Their frames may still be in transit."""
         self._last_stream_id = 0
         self._accepted_id_max = _INT31_MAX
         self.shutting_down = False
@@ -174,7 +183,10 @@ class Http2:
         self.write_frame(kind, flags | _END_HEADERS, stream_id, block)
 
     def reset_stream(self, stream_id: int, code: _Code) -> None:
-        """Send RST_STREAM, and cancel the stream's request."""
+        """Send RST_STREAM and cancel the stream's request, unless the server has already reset the stream."""
+        if stream_id in self._reset_ids:
+            return
+        self._reset_ids.append(stream_id)
         self.write_frame(_RST_STREAM, 0, stream_id, code.to_bytes(4))
         if (stream := self._streams.get(stream_id)) is not None:
             stream.abort()
@@ -193,7 +205,10 @@ class Http2:
         if self.blocked:
             self.blocked.pop(stream, None)
         if not stream.request_complete and not stream.aborted:
-            self.reset_stream(stream.id, _Code.NO_ERROR)  # the client need not send the rest
+            self._reset_ids.append(stream.id)
+            self._connection.server.loop.call_later(
+                UPLOAD_RESET_DELAY_S, self.write_frame, _RST_STREAM, 0, stream.id, _Code.NO_ERROR.to_bytes(4)
+            )
         if unread := stream.buffered_bytes:
             self.consume(unread)
         if not self._streams:
@@ -227,7 +242,10 @@ class Http2:
             return
         stream.receive_window -= size
         stream.received_bytes += len(data)
-        stream.add_body(data)
+        if stream.discards_body:
+            self.consume(len(data))
+        else:
+            stream.add_body(data)
         if stream.receive_window < 0:
             self.reset_stream(stream_id, _Code.FLOW_CONTROL_ERROR)
         elif stream.declared_bytes is not None and stream.received_bytes > stream.declared_bytes:
@@ -456,7 +474,7 @@ class _Stream(Exchange):
     declared_bytes: int | None
     receive_window = STREAM_WINDOW
     received_bytes = send_credit = _consumed = 0
-    _has_trailers = False
+    discards_body = _has_trailers = False
     _head = b""
 
     async def send(self, event: Event) -> None:
@@ -487,6 +505,9 @@ class _Stream(Exchange):
     def _start_response(self, event: Event) -> None:
         head = header_compression.encode_status(event["status"]) + header_compression.encode(event.get("headers", ()))
         self.response_started = True
+        if event.get("discard_body"):
+            self.protocol.consume(self.buffered_bytes)
+            self._body, self.discards_body = b"", True
         if event.get("trailers"):
             self._has_trailers = True
             self.protocol.write_headers(self.id, head, 0)

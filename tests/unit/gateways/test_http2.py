@@ -1,12 +1,16 @@
 """HTTP/2 and HPACK: flow control, shutdown, and the known denial-of-service attacks."""
 
 import asyncio
+import math
 import struct
+from collections.abc import AsyncIterator
 
 import hpack
 import pytest
+from google.protobuf.empty_pb2 import Empty
 from hypothesis import given
 from hypothesis import strategies as st
+from support.gateway import Meter
 from support.http_rig import (
     CONTINUATION,
     DATA,
@@ -25,10 +29,16 @@ from support.http_rig import (
     request_frame,
 )
 
+from holdfast.cluster.runtime import Runtime
 from holdfast.gateways.asgi import Receive, Scope, Send
+from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import STREAMS_PER_CONNECTION_MAX
+from holdfast.gateways.grpc.gateway import GrpcGateway
+from holdfast.gateways.grpc.rpc import Rpc
 from holdfast.gateways.http import header_compression
 from holdfast.gateways.http.connection import TURN_BYTES
+from holdfast.gateways.http.exchange import send_error
 from holdfast.gateways.http.http2 import CONNECTION_WINDOW, FRAME_BYTES_MAX, STREAM_WINDOW
 
 PROTOCOL_ERROR, FLOW_CONTROL_ERROR, REFUSED_STREAM, CANCEL, ENHANCE_YOUR_CALM = 1, 3, 7, 8, 11
@@ -106,7 +116,7 @@ async def test_a_continuation_flood_ends_the_connection(payload: bytes) -> None:
         assert wire.ended
 
 
-@pytest.mark.parametrize("frame", [Frame(PING, 0, 0, bytes(8)), Frame(SETTINGS, 0, 0), Frame(DATA, 0, 1, b"x")])
+@pytest.mark.parametrize("frame", [Frame(PING, 0, 0, bytes(8)), Frame(SETTINGS, 0, 0)])
 async def test_a_flood_whose_replies_are_not_read_is_not_read_either(frame: Frame) -> None:
     async with connect() as wire:
         wire.unread_max = TURN_BYTES
@@ -205,3 +215,35 @@ async def test_shutdown_serves_the_streams_that_were_already_on_their_way() -> N
         await wire.send(Frame(DATA, END_STREAM, 1, b"late").encode())
         assert wire.take_frames(DATA)[0].payload.endswith(b"late")
         assert wire.ended
+
+
+@pytest.mark.parametrize(("delay_s", "resets"), [(3600.0, []), (0.0, [0])])
+async def test_an_upload_in_transit_does_not_turn_an_early_response_into_a_stream_error(
+    monkeypatch: pytest.MonkeyPatch, delay_s: float, resets: list[int]
+) -> None:
+    monkeypatch.setattr("holdfast.gateways.http.http2.UPLOAD_RESET_DELAY_S", delay_s)
+
+    async def deny(scope: Scope, receive: Receive, send: Send) -> None:
+        await send_error(send, 403, "permission denied")
+
+    async with connect(deny) as wire:
+        await wire.send(HTTP2_START + request_frame(1, flags=0))
+        await wire.send(Frame(DATA, 0, 1, bytes(FRAME_BYTES_MAX)).encode() * (STREAM_WINDOW // FRAME_BYTES_MAX))
+        _, *frames = wire.take_frames(RST_STREAM, WINDOW_UPDATE)
+        assert [frame.code for frame in frames if frame.kind == RST_STREAM] == resets
+        assert sum(frame.code for frame in frames if frame.kind == WINDOW_UPDATE) == STREAM_WINDOW
+
+
+async def test_a_watch_buffers_nothing_that_its_client_sends_after_the_message() -> None:
+    async def watch(message: Empty, call: Call) -> AsyncIterator[Empty]:
+        yield message
+        await asyncio.Event().wait()
+
+    entry = Entry(name="Watch", stream_s=math.inf)
+    rpc = Rpc(entry=entry, parse=Empty.FromString, handle=watch, client_streams=False, server_streams=True)
+    async with connect(GrpcGateway(Interceptor(meter=Meter(), runtime=Runtime()), {"/": rpc})) as wire:
+        await wire.send(HTTP2_START + request_frame(1, flags=0) + Frame(DATA, 0, 1, bytes(5)).encode())
+        assert wire.take_frames(DATA)
+        await wire.send(Frame(DATA, 0, 1, bytes(FRAME_BYTES_MAX)).encode() * 100)
+        (stream,) = wire.connection._http._streams.values()
+        assert (stream.buffered_bytes, stream.aborted) == (0, False)

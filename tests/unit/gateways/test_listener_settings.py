@@ -19,6 +19,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.common.interceptor import Interceptor
+from holdfast.gateways.http.connection import HEAD_TIMEOUT_S
 from holdfast.gateways.http.settings import ListenerSettings, find_problems
 from holdfast.gateways.listener import Gateways, Listener
 from holdfast.gateways.listener_rules import apply_rules
@@ -305,3 +306,24 @@ async def test_request_limits_and_custom_headers_apply() -> None:
 )
 def test_an_invalid_setting_is_reported(settings: dict[str, Any], field: str) -> None:
     assert [name for name, _ in find_problems(ListenerSettings(**{"bind": "a:1", **settings}))] == [field]
+
+
+@pytest.mark.parametrize("sent", [b"", b"\r\n", b"PRI * HTTP/2"])
+async def test_a_tls_connection_that_sends_no_request_expires(tmp_path: Path, sent: bytes) -> None:
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = client_context().wrap_bio(incoming, outgoing)
+    async with listen(tmp_path) as port, connect() as wire:
+        wire.connection.server.tls_context = port._server.tls_context
+        with contextlib.suppress(ssl.SSLWantReadError):
+            client.do_handshake()
+        await wire.send(outgoing.read())
+        while not wire.output:  # noqa: ASYNC110 - the handshake runs in a thread
+            await asyncio.sleep(0)
+        incoming.write(wire.take())
+        client.do_handshake()
+        client.write(sent)
+        await wire.send(outgoing.read())
+        while wire.connection.scheme != "https":  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        wire.connection.check_deadlines(asyncio.get_running_loop().time() + HEAD_TIMEOUT_S)
+        assert wire.ended
