@@ -51,7 +51,10 @@ class Relay:
     async def _receive(self, number: int) -> Any:
         if (call := self._calls.get(number)) is None:
             return {"type": "http.disconnect"}
-        return _plain(await call[0]())
+        try:
+            return _plain(await call[0]())
+        except OSError:
+            raise Unavailable("the client has disconnected") from None
 
     async def _send(self, number: int, events: list[dict[str, Any]]) -> bool:
         """Send events to the client. Return False if the client has disconnected."""
