@@ -61,12 +61,14 @@ class JoinReply(msgspec.Struct, frozen=True, kw_only=True):
     added: whether the requesting node is now a member.
     leader_address: from a follower, the leader's cluster address.
     problem: why the node was not added.
+    untrusted: whether the other node's certificate failed verification. Only the asking node sets it.
     """
 
     cluster_exists: bool
     added: bool = False
     leader_address: str = ""
     problem: str = ""
+    untrusted: bool = False
 
 
 class AutomaticJoin:
@@ -148,20 +150,25 @@ class AutomaticJoin:
         replies = await asyncio.gather(*map(self._ask, addresses))
         members = [reply for reply in replies if reply.cluster_exists]
         if not members:
-            return JoinReply(cluster_exists=False, problem=self._no_cluster([reply.problem for reply in replies]))
+            return JoinReply(cluster_exists=False, problem=self._explain_waiting(replies))
         best = max(members, key=lambda reply: (reply.added, bool(reply.leader_address)))
         if best.leader_address:
             return msgspec.structs.replace(await self._ask(best.leader_address), cluster_exists=True)
         return best
 
-    def _no_cluster(self, problems: list[str]) -> str:
+    def _explain_waiting(self, replies: list[JoinReply]) -> str:
         advice = "no node in cluster.retry_join has a cluster yet; run `holdfast operator init` on one node"
+        if any(reply.untrusted for reply in replies):
+            advice = (
+                "this node does not trust the certificate of a node in cluster.retry_join; give all nodes the same"
+                " cluster secret or CA. Initializing this node now could start a second cluster"
+            )
         if peer_certificates.is_generated(self._config):
             advice += (
                 f". This node uses the cluster secret in {self._config.cluster.secret_file}, and all nodes need the"
                 " same secret: copy that file from the first node and restart, or set HOLDFAST_CLUSTER_SECRET_FILE"
             )
-        return ". ".join([advice, *sorted(set(filter(None, problems)))])
+        return ". ".join([advice, *sorted({reply.problem for reply in replies if reply.problem})])
 
     async def _ask(self, address: str) -> JoinReply:
         config = self._config
@@ -179,7 +186,7 @@ class AutomaticJoin:
             return JoinReply(cluster_exists=True, problem=f"{address} sent an invalid response")
         except HoldfastError as error:
             unreached = error.details.get("unreached")  # otherwise a node responded, and may have a cluster
-            return JoinReply(cluster_exists=not unreached, problem=error.message)
+            return JoinReply(cluster_exists=not unreached, problem=error.message, untrusted=unreached == "certificate")
 
     # The member
 

@@ -160,6 +160,7 @@ async def test_a_node_does_not_join_without_the_secret_or_under_another_cluster_
     await nodes.start(2, top={"cluster_name": "staging"})
     await nodes.wait_problem(1, "cannot be reached: certificate")
     await nodes.wait_problem(1, "all nodes need the same secret")
+    assert "operator init" not in nodes.running[1]._automatic_join.problem
     await nodes.wait_problem(2, "this cluster is named holdfast")
     with pytest.raises(FailedPrecondition, match=r"does not start a second cluster.*vault-0 responded"):
         await nodes.write(2, "sys/init")
