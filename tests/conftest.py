@@ -58,8 +58,12 @@ def pytest_collection() -> Iterator[object]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Iterator[None]:
-    with keys_made_before():
-        return (yield)
+    os.umask(umask := os.umask(0))
+    try:
+        with keys_made_before():
+            return (yield)
+    finally:
+        os.umask(umask)  # a command that runs in this process may have changed it
 
 
 @pytest.hookimpl(tryfirst=True)

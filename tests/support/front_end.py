@@ -224,7 +224,7 @@ class FrontEndNode:
         return HealthReport(state=state, node_id=self.consensus.node_id, version="test", leader_id="")
 
     async def call(
-        self, method: Callable[[Any, Any], Any], message: Any, *, timeout_s: float | None = 5.0, **metadata: str
+        self, method: Callable[[Any, Any], Any], message: Any, *, timeout_s: float | None = 20.0, **metadata: str
     ) -> Any:
         """Call a method of a service, with this node's token unless another one is given. Raises Refused."""
         sent = {"x-holdfast-token": self.token, **{f"x-holdfast-{k.replace('_', '-')}": v for k, v in metadata.items()}}

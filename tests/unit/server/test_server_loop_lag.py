@@ -84,7 +84,7 @@ async def test_the_sampling_thread_sleeps_once_requests_have_stopped(monkeypatch
 @pytest.mark.parametrize(
     ("path", "route"),
     [
-        ("sys/policies/acl/merger", "sys/policies/acl/{name}"),
+        ("sys/policies/acl/merger", "sys/policies/acl/{name...}"),
         ("merger/data/x", ""),
         ("secret/merger", ""),
         ("a//b", ""),

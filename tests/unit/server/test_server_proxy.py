@@ -20,6 +20,8 @@ def test_a_node_runs_with_the_configured_proxy_only(settings: ProxySettings | No
         mock.patch.dict(os.environ, HTTPS_PROXY="http://127.0.0.1:1", https_proxy="http://127.0.0.1:1"),
         mock.patch.object(main, "_load", return_value=mock.Mock(outbound_proxy=settings)),
         mock.patch.object(main, "_prepare_process"),
+        mock.patch.object(main, "_log_config"),
+        mock.patch("msgspec.structs.replace", lambda config, **_: config),
         mock.patch("holdfast.server.telemetry.logging.configure"),
         mock.patch("holdfast.server.memory.lock_memory"),
         mock.patch("holdfast.server.lifecycle.run", mock.Mock()),

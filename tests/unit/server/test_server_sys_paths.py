@@ -15,6 +15,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound,
 PATHS = {
     "sys/config/state": ["sanitized"],
     "sys/generate-root": ["attempt", "update"],
+    "sys/generate-root-token": ["attempt", "update"],
     "sys/ha-status": [""],
     "sys/health": [""],
     "sys/host-info": [""],
@@ -24,6 +25,7 @@ PATHS = {
     "sys/leader": [""],
     "sys/loggers": ["", "{name}"],
     "sys/metrics": [""],
+    "sys/monitor": [""],
     "sys/rekey": ["init", "update", "verify", "recover"],
     "sys/rotate": [
         "", "config", "keyring", "keyring/config", "root/init", "root/update", "root/verify",
