@@ -98,6 +98,7 @@ def test_a_user_of_aws_by_the_lines_of_the_guides(running: Running, aws: MotoSer
     [user] = [one["UserName"] for one in keys if one["AccessKeyId"] == given["data"]["access_key"]]
     assert iam.get_user_policy(UserName=user, PolicyName="ec2-readonly")["PolicyDocument"] == json.loads(POLICY)
     typed("lease", "revoke", given["lease_id"])
+    typed("read", "aws/creds/ec2-readonly")  # so that the prefix has a lease even if that revocation has finished
     typed("lease", "revoke", "-prefix", "aws/creds")
     eventually(lambda: not iam.list_users()["Users"], "the user is gone")
     typed("secrets", "disable", "aws")
