@@ -119,7 +119,7 @@ class _Running:
     told: bool = False
 
     def hurry(self, number: int) -> None:
-        """Send a termination signal to the run's process on the first call, and SIGKILL on later calls."""
+        """Send the signal `number` to the run's process on the first call, and SIGKILL on later calls."""
         self.send(signal.SIGKILL if self.told else number)
         self.told, self.end_s = True, time.monotonic() + KILL_AFTER_S
 

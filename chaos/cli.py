@@ -280,7 +280,10 @@ def command_line(arguments: Sequence[str], former: Path | None = None) -> str:
 
 
 def _run(jobs: Sequence[Job], *, seed: int, concurrency: int, out: Path, command: str = "") -> None:
-    """Run the jobs, print a summary and exit. If `command` is given, also record the runs as a campaign."""
+    """Run the scenarios in `jobs`, print a summary and exit.
+
+    command: if given, the command line to record with the runs in `out`/campaign.json.
+    """
     began, start_s = campaign.now(), time.monotonic()
     runs = CampaignRunner(click.echo, concurrency)
     try:

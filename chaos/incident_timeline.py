@@ -81,7 +81,10 @@ def remark(text: str) -> Finder:
 
 
 def step(name: str, text: str = "") -> Finder:
-    """Find the injected fault or operator action with this name."""
+    """Return a function that finds the injected fault or operator action `name` in a run's history.
+
+    text: the event's description in the report; by default, its name and recorded result.
+    """
     return lambda entries: next(
         (
             Moment(text or ": ".join(str(part) for part in (e.value, e.details.get("said")) if part), e.time_ns)
@@ -175,7 +178,11 @@ WRITES = frozenset({"write", "cas", "audited"})
 
 
 def first_served(healing: Finder, text: str, f: frozenset[str] = WRITES) -> Finder:
-    """Find the first successful write that was invoked after the event that `healing` finds."""
+    """Return a function that finds the first successful operation invoked after the event that `healing` finds.
+
+    text: the operation's description in the report.
+    f: the kinds of operations that count; by default, writes.
+    """
 
     def find(entries: Sequence[Entry]) -> Moment | None:
         began = healing(entries)

@@ -133,7 +133,10 @@ class Entries:
 
 
 def own(secret: KvSecret, *, flat: bool = False) -> KvSecret:
-    """Return a copy of a cached secret that the caller may modify."""
+    """Return a copy of a cached secret that the caller may modify.
+
+    flat: the data has no nested objects or lists, so a shallow copy suffices.
+    """
     copy = object.__new__(KvSecret)  # bypass the constructor, half the cost of a cache hit
     copy.__dict__.update(secret.__dict__, data=dict(secret.data or ()) if flat else _copied(secret.data))
     return copy

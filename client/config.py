@@ -105,7 +105,7 @@ class ClientConfig:
         return tuple(dict.fromkeys(address.removeprefix(_PLAIN) for address in self.addresses))
 
     def uses_tls(self, target: str) -> bool:
-        """Return whether connections to one of `targets` use TLS. They do if it was given both with and without."""
+        """Return whether connections to `target` use TLS, which they do unless it was given only with http://."""
         return target in self.addresses or _PLAIN + target not in self.addresses
 
     def url(self, target: str) -> str:

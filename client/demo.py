@@ -101,7 +101,7 @@ def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalClust
             raise
         else:
             return cluster
-    raise AssertionError("the last draw returns or raises")
+    raise AssertionError("unreachable: the last attempt to choose ports either returns or raises")
 
 
 def _ports(nodes: int) -> list[int]:

@@ -27,7 +27,10 @@ SHORTEST_S = 1.0
 def keep_token(client: Client, say: Callable[[str], None], *, sleep: Callable[[float], None] = time.sleep) -> None:
     """Renew the token until it reaches its maximum TTL, retrying while the cluster is unavailable.
 
-    Returns immediately for a token that never expires, and for a use-limited token, whose uses renewals would consume.
+    Returns immediately for a token that never expires, and for a use-limited token, because each renewal would consume
+    a use.
+
+    say: called with a warning when the token is no longer renewed.
     """
     try:
         token_data = _lookup_token(client, sleep)

@@ -51,7 +51,10 @@ class ServesThrough:
         )
 
     def _silent(self, since: int, until: int, ends: Sequence[int]) -> list[tuple[int, int]]:
-        """Return the outages that exceed the limits during one injection of the fault."""
+        """Return the outages that exceed the limits while a fault was active, from `since` to `until`.
+
+        ends: the completion times of the successful requests. All times are in nanoseconds.
+        """
         ends = [end for end in ends if end <= until]
         if not ends or ends[0] > since + self.within_s * 1e9:
             return [(since, until)]

@@ -15,7 +15,13 @@ SHOWN_MAX = 20
 
 
 def verdict(name: str, wrong: Sequence[object], fine: str, broken: str, looked_at: int) -> Verdict:
-    """Return a verdict that lists the first violations. It is undecided if nothing was checked."""
+    """Return the verdict of the checker `name`.
+
+    wrong: the violations, of which the verdict lists the first few.
+    fine: the summary if there are no violations.
+    broken: the summary, after their count, if there are violations.
+    looked_at: the number of operations checked. With 0 and no violations, the verdict is undecided.
+    """
     if wrong:
         return Verdict(name, False, f"{len(wrong)} {broken}", {"shown": list(wrong[:SHOWN_MAX]), "count": len(wrong)})
     return Verdict(name, True if looked_at else None, fine if looked_at else "the history has no operations to check")

@@ -65,7 +65,7 @@ class NamespaceHost(ABC):
         """Create the namespace and interface of an additional node."""
         number = len(self.addresses) + 1
         if number > NODES_MAX:
-            raise HostError(f"at most {NODES_MAX} nodes")
+            raise HostError(f"cannot add {node_id}: the test network holds at most {NODES_MAX} nodes")
         address = f"{NETWORK}.{number}"
         run(["ip", "netns", "add", node_id])
         run(["ip", "-batch", "-"], f"link add v{number} type veth peer name p{number}\n")

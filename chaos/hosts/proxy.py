@@ -94,7 +94,7 @@ class ProxyHost:
         """
         for quality in state.quality.values():
             if quality.loss or quality.duplicate or quality.reorder or quality.corrupt:
-                raise HostError("the host proxy cannot drop, duplicate, reorder or corrupt packets; use vswitch")
+                raise HostError("--host=proxy cannot drop, duplicate, reorder or corrupt packets; use --host=vswitch")
         if state != LinkState() and (
             closed := [node_id for node_id, pid in self._pids.items() if _is_uninspectable(pid)]
         ):
@@ -104,7 +104,7 @@ class ProxyHost:
 
     def _send_line(self, ports: dict[str, list[tuple[int, int]]]) -> None:
         if self._relay is None:
-            raise HostError("the host proxy is not open")
+            raise HostError("the TCP relay is not running: call ProxyHost.open first")
         cut = [(link.source, link.target) for link in sorted(self._state.cut)]
         slow = [
             (link.source, link.target, quality.delay_ms, quality.jitter_ms, quality.bandwidth_kbps)

@@ -52,7 +52,7 @@ class NetnsHost(NamespaceHost):
     def apply(self, state: LinkState) -> None:
         """Replace the nftables rules so that exactly the given links are cut."""
         if state.quality:
-            raise HostError("the host netns cannot delay or lose packets; use vswitch")
+            raise HostError("--host=netns cannot delay or lose packets; use --host=vswitch")
         pairs = ", ".join(sorted(f"{self.address(a)} . {self.address(b)}" for a, b in state.cut))
         add = f"add element bridge chaos cut {{ {pairs} }}\n" if pairs else ""
         run(["nft", "-f", "-"], f"flush set bridge chaos cut\n{add}")

@@ -76,7 +76,7 @@ class VswitchHost(NamespaceHost):
 
     def _send_line(self, line: bytes) -> None:
         if self._switch is None:
-            raise HostError("the host vswitch is not open")
+            raise HostError("the virtual switch is not running: call VswitchHost.open first")
         self._switch.send_line(line)
 
 

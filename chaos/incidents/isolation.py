@@ -59,7 +59,11 @@ def nodes_only(world: World) -> list[str]:
 
 
 def writes_rule(who: str, does: str, path: str, *, enforced: bool) -> Fault:
-    """Return a step that writes a rule which allows only the nodes' addresses."""
+    """Return a scenario step that writes a network rule which allows only the nodes' addresses on `path`.
+
+    who, does: the operator and the action, which together name the step.
+    enforced: enforce the rule immediately instead of staging it.
+    """
 
     def write(world: World) -> Mapping[str, Any]:
         flags = ["-enforce", "-force"] if enforced else []
@@ -97,7 +101,10 @@ def promotes(who: str) -> Fault:
 
 
 def removes(who: str, does: str) -> Fault:
-    """Return a step that removes the rule, from an address that the rule allows."""
+    """Return a scenario step that removes the network rule, from an address that the rule allows.
+
+    who, does: the operator and the action, which together name the step.
+    """
 
     def remove(world: World) -> Mapping[str, Any]:
         holdfast(world, "network-rule", "remove", RULE, "-yes", "-force")

@@ -19,7 +19,11 @@ PERSON = "person"
 def operator_step(
     who: str, does: str, action: Callable[[World], Mapping[str, Any]], *, needs: Sequence[str] = ()
 ) -> Fault:
-    """Return an operator step. The history records who performed it and the action's result (its `said` field)."""
+    """Return a scenario step in which an operator runs `action`. The history records the operator and the result.
+
+    who, does: the operator and a description of the action, which together name the step.
+    needs: the host capabilities that the action requires.
+    """
     return do(f"{who} {does}", lambda world: {PERSON: who, **action(world)}, needs=needs)
 
 
@@ -114,7 +118,11 @@ def between_s(name: str, begin: Finder, end: Finder) -> Figure:
 
 
 def failed_requests(begin: Finder, f: frozenset[str]) -> Figure:
-    """Return a measure of the operations that failed between `begin` and the first success after the outage."""
+    """Return a report figure that counts the failed operations from an event until the next successful operation.
+
+    begin: finds that event in the run's history.
+    f: the kinds of operations that count, such as "write".
+    """
 
     def of(entries: Sequence[Entry]) -> int | None:
         began = begin(entries)

@@ -55,7 +55,10 @@ def lying_names_to_clients(world: World, how: str = "nowhere") -> Injection:  # 
     """Falsify the workload clients' lookups of nodes by editing the sandbox's /etc/hosts."""
     hosts = Path("/etc/hosts")
     if CLIENTS_NAME not in hosts.read_text():
-        raise FaultError("/etc/hosts is this machine's own; run it where nodes have mounts of their own")
+        raise FaultError(
+            "cannot inject a DNS fault: the clients use this machine's real /etc/hosts; run the scenario with"
+            " --host=netns or --host=vswitch"
+        )
     return Injection([CLIENTS], _lie_in(hosts, how))
 
 
@@ -65,7 +68,10 @@ def _lie(world: World, node_id: str, how: str) -> Callable[[], None]:
         raise FaultError(f"cannot inject a DNS fault: {node_id} is not running")
     seen, ours = Path(f"/proc/{pid}/root/etc/hosts"), Path("/etc/hosts")
     if seen.samefile(ours):
-        raise FaultError(f"{node_id} has no /etc/hosts of its own; run it where nodes have mounts of their own")
+        raise FaultError(
+            f"cannot inject a DNS fault: {node_id} has no /etc/hosts of its own; run the scenario with"
+            " --host=netns or --host=vswitch"
+        )
     return _lie_in(seen, how)
 
 

@@ -49,7 +49,7 @@ class HttpRequest:
 
     @contextmanager
     def client(self, address: str, ca_file: Path) -> Iterator[Send]:
-        """Open a client of one node."""
+        """Yield a function that sends this request to the node at `address` and returns the response's status."""
         context = client_context(cafile=ca_file)
 
         def send(number: int) -> str:
@@ -72,7 +72,7 @@ class GrpcRequest:
 
     @contextmanager
     def client(self, address: str, ca_file: Path) -> Iterator[Send]:
-        """Open a client of one node."""
+        """Yield a function that sends this request to the node at `address` and returns the response's status."""
         options = [("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1)]
         with grpc.secure_channel(address, grpc.ssl_channel_credentials(ca_file.read_bytes()), options) as channel:
             call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/holdfast.v1.{self.method}")

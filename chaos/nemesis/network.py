@@ -43,7 +43,7 @@ def part_leader_with_minority(world: World) -> Injection:
     """Partition the leader into the largest possible minority."""
     count = len(world.cluster.nodes)
     if count < 3:
-        raise FaultError("a split with a majority needs three nodes")
+        raise FaultError("partitioning the leader into a minority requires at least three nodes")
     return _part(world, [*resolve(world, "leader"), *resolve(world, "followers")[: (count - 1) // 2 - 1]])
 
 

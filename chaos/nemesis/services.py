@@ -105,7 +105,12 @@ class Service:
         return self._bad("failing", "fails")
 
     def _bad(self, mode: Mode, does: str, target: Target = "all", *needs: str) -> Fault:
-        """Return a fault that sets `mode` until it is healed. `target` selects the affected nodes."""
+        """Return a fault that puts the service in `mode` until it is healed.
+
+        does: the verb in the fault's name.
+        target: the nodes whose requests are affected.
+        needs: the host capabilities that the fault requires.
+        """
 
         def inject(world: World) -> Injection:
             targets = resolve(world, target)

@@ -42,5 +42,7 @@ def promote_second_cluster(world: World) -> Mapping[str, Any]:
 def second_cluster(world: World) -> Cluster:
     """Return the second cluster. Raises FaultError if the run has none."""
     if world.elsewhere is None:
-        raise FaultError("this fault needs a second cluster; add the CopiedWrites workload, which creates one")
+        raise FaultError(
+            "this fault needs a second cluster; add the ReplicatedWrites workload, which creates the second cluster"
+        )
     return world.elsewhere

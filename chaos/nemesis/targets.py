@@ -47,7 +47,7 @@ def resolve(world: World, target: Target) -> list[str]:
     if unknown := sorted(set(named) - set(ids)):
         raise FaultError(f"unknown node {', '.join(unknown)}; the nodes are {', '.join(ids)}")
     if not named:
-        raise FaultError(f"a cluster of {len(ids)} has no {target}")
+        raise FaultError(f"the fault target {target!r} matches no node in a {len(ids)}-node cluster")
     return named
 
 

@@ -25,7 +25,7 @@ from holdfast.client.local_node import daemon_command
 def start_on_previous_version(world: World) -> None:
     """Start every node on the older installation, as a `setup` function. Raises FaultError if none is set."""
     if world.former is None:
-        raise FaultError("no older installation was named")
+        raise FaultError("this scenario needs an older Holdfast installation to upgrade from; specify it with --from")
     for node in world.cluster.nodes.values():
         node.daemon = [str(world.former), *daemon_command()[1:]]
     world.history.note("runner", "former", value=describe_installation(world.former))

@@ -27,7 +27,7 @@ PROVIDER = UnsealProvider()
 def all_serve(world: World) -> None:
     """Wait until all nodes serve. No shares are submitted, so the provider must auto-unseal the restarted node."""
     if not world.until(lambda: all(caught_up(world, node_id) for node_id in world.cluster.nodes), 45):
-        raise FaultError("the provider is back and did not unseal the node")
+        raise FaultError("the restarted node was not auto-unsealed after the seal provider became available again")
 
 
 RECEIVER = AuditReceiver()

@@ -156,7 +156,11 @@ class _Run:
 
 
 def _probe(world: World, process: str, client: Client, node_id: str, label: str, number: str) -> bool | None:
-    """Return whether the leased credential still works, or None if the request failed."""
+    """Return whether a leased credential still works, or None if the request failed.
+
+    process, label: the names of the client and of the lease in the history.
+    number: the credential's identifier in the test secrets engine.
+    """
     invoke = world.history.invoke(process, "probe", node=node_id, key=label)
 
     def works() -> bool:

@@ -71,7 +71,9 @@ class Rollout:
             client.logical.write("sys/quotas/rate-limit/rollout", dict(self.limit))
 
     def begin(self, kind: Kind) -> Any:
-        """Return a step that starts every service."""
+        """Return a scenario step that starts every simulated service. `kind` selects the services' retry and caching
+        strategy.
+        """
 
         def start(world: World) -> Mapping[str, Any]:
             self._over = threading.Event()

@@ -28,7 +28,9 @@ def write(
 ) -> bool:
     """Make the file contain `text`, and return whether it changed. Raises LocalError.
 
-    If `mode` is None, an existing file keeps its mode.
+    mode: the file mode. If None, an existing file keeps its mode.
+    backup: keep a copy of the previous content.
+    makes_folders: create missing parent directories.
     """
     try:
         return _write(path, to_bytes(text), mode, owner(user, group), backup=backup, makes_folders=makes_folders)

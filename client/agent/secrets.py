@@ -228,7 +228,10 @@ class Secrets:
         self._news()
 
     def _request(self, ask: Callable[..., LogicalResponse], *what: Any) -> LogicalResponse:
-        """Send a request. Once one finds the cluster unavailable, the rest of the cycle fails without waiting."""
+        """Send a request by calling `ask(*what)`.
+
+        Once a request finds the cluster unavailable, later requests in the same render cycle fail immediately.
+        """
         if self._unavailable is not None:
             raise Unavailable(self._unavailable.message)
         try:

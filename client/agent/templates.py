@@ -33,7 +33,11 @@ def parse_template(
 ) -> Template:
     """Parse a template that may call FUNCTIONS and `functions`. Raises TemplateError.
 
-    Rendering propagates Unauthenticated, so that the agent logs in again."""
+    Rendering propagates Unauthenticated, so that the agent logs in again.
+
+    strict: whether a missing map key is an error.
+    left, right: the action delimiters.
+    """
     functions = {**FUNCTIONS, **functions}
     return Template(source, functions, strict=strict, left=left, right=right, binary=True, propagate=(Unauthenticated,))
 

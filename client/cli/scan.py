@@ -64,7 +64,10 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
     if switches["extract"]:
         _extract(by_file)
         if omitted:
-            app.caution(f"not extracted, because allowed or not recognized as secrets: {plain(', '.join(omitted))}.")
+            app.caution(
+                "these settings were not extracted, because they are marked as allowed or their values do not"
+                f" look like secrets: {plain(', '.join(omitted))}."
+            )
         return 0
     proposals = {name: _proposal(name, to) for name in by_file}
     left_out = dict(files.left_out)
@@ -73,7 +76,10 @@ def scan(app: App, /, paths: tuple[Path, ...], to: str, exclude: tuple[str, ...]
 
 
 def _extract(data: Mapping[str, list[Finding]]) -> None:
-    """Write one file's secrets to standard output, which must not be a terminal. Write nothing if one is ambiguous."""
+    """Write one file's secrets to standard output, which must not be a terminal.
+
+    Nothing is written if the value of any secret is ambiguous.
+    """
     from holdfast.client.scanning.scanner import by_name
 
     if sys.stdout.isatty():

@@ -59,7 +59,12 @@ def parse_settings(text: str, name: str) -> list[Setting] | None:
 
 
 def _in_context(setting: Setting, last: dict[tuple[int, str], Setting]) -> Setting:
-    """Mark an overridden setting, and name a `value` after the `name` or `key` beside it."""
+    """Return the setting, marked as overridden if a later setting in its scope has the same name.
+
+    A setting called `value` is renamed to the value of its sibling `name` or `key`, as in a container's `env` list.
+
+    last: the last setting in the file for each (scope, name).
+    """
     overridden = bool(setting.name) and last[setting.scope, setting.name] is not setting
     labels = (last.get((setting.scope, key)) for key in ("name", "key", "Name", "Key"))
     label = next(filter(None, labels), None) if setting.name.lower() == "value" else None
@@ -230,7 +235,7 @@ def _yaml_setting(name: str, node: yaml.ScalarNode, parent: yaml.Node, *, in_bas
         try:
             return replace(setting, value=base64.b64decode("".join(node.value.split()), validate=True).decode())
         except ValueError:
-            return replace(setting, ambiguity="it is not text in base64")
+            return replace(setting, ambiguity="it is not base64-encoded UTF-8 text")
     if kind != "str" and not re.fullmatch(r"[1-9][0-9]*", node.value):
         return replace(setting, ambiguity="YAML reads it as a number or a date; put it in quotes")
     return setting

@@ -21,7 +21,10 @@ def is_commented_out(text: str, spot: SecretMatch) -> bool:
 
 
 def decode_literal(text: str, spot: SecretMatch) -> tuple[str, str]:
-    """Return a match's value, and why that may not be what the program reads, or ""."""
+    """Return the decoded value of the match `spot` in `text`, and a warning.
+
+    The warning explains why the program might read a different value. It is "" if the value is certain.
+    """
     value, before = text[spot.start : spot.end], _before(text, spot)
     after = text[spot.end : spot.end + 200].partition("\n")[0]
     if spot.kind == "private key":

@@ -56,7 +56,10 @@ def mentions_secret(text: str) -> bool:
 
 
 def can_be_setting_secret(name: str, value: str) -> bool:
-    """Return whether a parsed value can be a secret. Spaces and parentheses do not exclude one with a random word."""
+    """Return whether a value from a parsed configuration file can be a secret.
+
+    Unlike `can_be_secret`, this also accepts a value with spaces or parentheses if it has digits between letters.
+    """
     if can_be_secret(name, value):
         return True
     excluded = _TEMPLATE.search(value) or _REFERENCE.match(value.lstrip("([")) or _PLACEHOLDER.fullmatch(value)

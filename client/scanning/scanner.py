@@ -126,7 +126,10 @@ def _from_pattern(text: str, spot: SecretMatch) -> Finding:
 def _from_settings(
     text: str, settings: Sequence[Setting], spots: Sequence[SecretMatch]
 ) -> Iterator[tuple[int, Finding]]:
-    """Yield the secrets of a parsed file with their offsets. A match outside of every value is in a comment."""
+    """Yield (offset, finding) for each secret in a parsed configuration file.
+
+    spots: the pattern matches in `text`. A match that lies outside every setting's value is treated as commented out.
+    """
     ends = [spot.end for spot in spots]
     unclaimed = set(spots)
     for setting in settings:
@@ -170,7 +173,11 @@ def by_name(found: Sequence[Finding]) -> Mapping[str, str]:
 
 
 def _merge_overlaps(spots: Sequence[SecretMatch]) -> Iterator[SecretMatch]:
-    """Merge overlapping matches. The first, most specific kind wins, and takes a name from the others."""
+    """Return the matches in order of position, keeping only the first listed of any that overlap.
+
+    `spots` lists the most specific kinds first. If the retained match has no variable name, it gets the name of a
+    discarded match that overlaps it.
+    """
     chosen: list[SecretMatch] = []
     for spot in spots:
         same = next((n for n, other in enumerate(chosen) if spot.start < other.end and other.start < spot.end), None)

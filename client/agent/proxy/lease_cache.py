@@ -279,7 +279,10 @@ def _key(request: Request) -> bytes:
 
 
 def _namespace(request: Request, inner: str) -> str:
-    """Return the namespace of a lease or token from the request's header and path prefix."""
+    """Return the namespace of a lease or token from the request's header and path prefix.
+
+    inner: the lease ID, or "auth/" for a token. Its first segment marks the end of the namespace in the path.
+    """
     path = request.path.removeprefix("/v1/")
     mount = inner.partition("/")[0] + "/"
     before = "" if path.startswith(mount) else path.partition(f"/{mount}")[0]

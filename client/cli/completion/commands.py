@@ -56,7 +56,7 @@ class Typed:
 
 
 def read_typed(line: str, breaks: str = BREAKS) -> Typed:
-    """Split a command line, up to the cursor, into words."""
+    """Split a command line, up to the cursor, into words. `breaks` is bash's COMP_WORDBREAKS."""
     words: list[str] = []
     word, quote, opened, broken = "", "", 0, 0  # offsets: the open quote, and the last word break
     begun = escaped = False

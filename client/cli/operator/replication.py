@@ -117,9 +117,9 @@ def revoke_secondary(app: App, name: str) -> None:
 def stop_writes_after(app: App, duration: str) -> None:
     """Stop writes when a secondary is unreachable.
 
-    The primary accepts writes only while every secondary has reported within DURATION, and one has all writes older
-    than that. After half of DURATION it stops changing external systems. A promotion waits until the old primary has
-    stopped. 0 disables the limit.
+    The primary accepts writes only while every secondary has reported within DURATION and at least one secondary has
+    received all writes older than DURATION. After half of DURATION without a report, the primary stops changing
+    external systems. A promotion waits until the old primary has stopped accepting writes. 0 disables the limit.
 
     \b
     Examples:
@@ -159,7 +159,11 @@ def enable_secondary(app: App, secondary_token: str | None, performance: bool, c
 @replication.command(context_settings=SETTINGS)
 @_operation_token
 @_performance
-@click.option("--force", is_flag=True, help="Promote even if the data is from an earlier primary or failed the check.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Promote even if this secondary's data came from an earlier primary or failed the -dry-run check.",
+)
 @click.option("--dry-run", is_flag=True, help="Only check the data, and show what a promotion would lose.")
 @yes_option
 @pass_app
