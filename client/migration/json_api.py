@@ -29,6 +29,10 @@ _PASSING = frozenset({408, 412, 425, 429, 472, 473, 502, 503, 504})
 """Retryable statuses: the server is rate limiting, lagging, sealed or restarting."""
 
 
+class UnsupportedOperation(HoldfastError):
+    """The source does not support the operation on this path (HTTP status 405)."""
+
+
 class JsonApi:
     """A client of the migration source. headers: sent with every request. on_progress: receives each retry reason.
 
@@ -89,7 +93,8 @@ class JsonApi:
             if 300 <= status < 400:
                 raise Unavailable(f"{self.address} redirects ({status}): use the address of the active node")
             if status and status not in _PASSING:
-                raise HoldfastError(f"the source returned HTTP status {status}")
+                error = UnsupportedOperation if status == 405 else HoldfastError
+                raise error(f"the source returned HTTP status {status}")
             why = f"HTTP status {status}" if status else response.decode()
             if self._clock() - began > self._patience_s:
                 raise Unavailable(f"the source {self.address} is unavailable: {why}")

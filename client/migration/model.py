@@ -65,7 +65,16 @@ class Document:
     compared: the fields that must match if the object already exists; those of `data` that can be read back.
     also_read: another path that returns some of those fields.
     mount: for a KV mount and its settings, the full mount path with a trailing slash.
-    written_to, load: for secret content, a different path to write to and a function that loads the data on demand.
+    written_to, load: a different path to write to; for secret content, a function that loads the data on demand.
+    select: converts what `path` returns to the form of `data`, or to None if the object does not exist. Its second
+        argument is `data` with the target's IDs.
+    initial: for an object that always exists, its fields in a new cluster. These are replaced without `-overwrite`.
+    source_id, id_field: the ID by which other documents refer to this object, and the field with its ID in the target.
+    references: the source IDs in `data`, which are replaced with the target's.
+    guards: for a restriction, the name prefixes of the grants to withhold if the restriction is not in the target.
+    grant: the object gives access, as a user or a role does. It is written after all restrictions.
+    verbatim: `data` is a Vault response, so it includes empty and read-only fields.
+    unsupported: why a restriction cannot be copied. It fails until the operator creates an object at `path`.
     """
 
     kind: str
@@ -77,6 +86,42 @@ class Document:
     mount: str = ""
     written_to: str = ""
     load: Callable[[], Mapping[str, Any]] | None = field(default=None, repr=False)
+    select: Callable[[Mapping[str, Any], Mapping[str, Any]], Mapping[str, Any] | None] | None = None
+    initial: Mapping[str, Any] | None = field(default=None, repr=False)
+    source_id: str = ""
+    id_field: str = "id"
+    references: Sequence[str] = ()
+    guards: Sequence[str] = ()
+    grant: bool = False
+    verbatim: bool = False
+    unsupported: str = ""
+
+
+@dataclass(frozen=True)
+class Listing:
+    """A complete collection in the source, used to find the objects that only the target has.
+
+    path: the path in the target that lists the collection.
+    names: the source's keys, or its IDs if the collection is listed by ID.
+    prefix: precedes a key in reports and for `-exclude`.
+    removable: `-prune` may delete the objects. False if that would also delete their contents or key material.
+    table: `path` is read instead of listed, and its fields are the keys.
+    """
+
+    kind: str
+    path: str
+    names: frozenset[str]
+    prefix: str
+    removable: bool = True
+    table: bool = False
+
+
+@dataclass(frozen=True)
+class Folder:
+    """A selected KV folder in the source and its path in the target, both with a trailing slash."""
+
+    source: str
+    target: str
 
 
 @dataclass(frozen=True)
@@ -89,20 +134,45 @@ class LeftOut:
 
 @dataclass
 class Inventory:
-    """What to copy, in write order, and what is left out. `refused` lists the paths that the token cannot read."""
+    """What to copy, in write order, and what is left out.
+
+    refused: the paths that the token cannot read.
+    unknown_restrictions: for each refused path that can hold restrictions, the name prefixes of the grants it guards.
+    listings, folders: where to look for objects and secrets that only the target has.
+    excludes: returns whether the operator excluded a name.
+    whole: the whole store is selected, so the target must have nothing else.
+    """
 
     documents: list[Document] = field(default_factory=list)
     items: list[Item] = field(default_factory=list)
     left_out: list[LeftOut] = field(default_factory=list)
     refused: list[str] = field(default_factory=list)
+    unknown_restrictions: dict[str, Sequence[str]] = field(default_factory=dict)
+    listings: list[Listing] = field(default_factory=list)
+    folders: list[Folder] = field(default_factory=list)
+    excludes: Callable[[str], bool] = lambda _: False
+    whole: bool = False
 
     @contextmanager
-    def record_refusal(self, name: str) -> Iterator[None]:
-        """Record `name` as refused, and continue, if the enclosed code raises PermissionDenied."""
+    def record_refusal(self, name: str, guards: Sequence[str] = ()) -> Iterator[None]:
+        """Record `name` as refused, and continue, if the enclosed code raises PermissionDenied.
+
+        guards: the name prefixes of the grants that restrictions under `name` can apply to.
+        """
         try:
             yield
         except PermissionDenied:
-            self.refused.append(name)
+            if self.excludes(name.rstrip("/")):
+                return
+            if name not in self.refused:
+                self.refused.append(name)
+            if guards:
+                self.unknown_restrictions[name] = guards
+
+    def leave_out(self, name: str, reason: str) -> None:
+        """Name something that is not copied, unless the operator excluded it."""
+        if not self.excludes(name.rstrip("/")):
+            self.left_out.append(LeftOut(name, reason))
 
 
 class Source(Protocol):

@@ -13,14 +13,14 @@ from itertools import islice
 
 from holdfast.client.migration.model import Document, Inventory, Item, Source
 from holdfast.client.migration.target import Outcome, Target
-from holdfast.proto.errors import HoldfastError, Unavailable
+from holdfast.proto.errors import HoldfastError, PermissionDenied, Unavailable
 
 SECRET, FOLDER = "secret", "folder"
 
 Progress = Callable[[str, int, int], None]
 """A callback that receives the phase, the number of secrets done, and the total."""
 
-_WRITTEN = frozenset({Outcome.COPIED, Outcome.UPDATED, Outcome.OVERWRITTEN})
+_WRITTEN = frozenset({Outcome.COPIED, Outcome.UPDATED, Outcome.OVERWRITTEN, Outcome.REMOVED})
 
 
 @dataclass(frozen=True)
@@ -40,17 +40,25 @@ class Entry:
 
 @dataclass(frozen=True)
 class Report:
-    """The result of a migration. `unverified` lists what differed during verification, because either side changed."""
+    """The result of a migration. `unverified` lists what differed during verification, because either side changed.
+
+    extras: the objects and secrets that only the target has, or had until they were pruned.
+    """
 
     inventory: Inventory
     entries: Sequence[Entry] = ()
     unverified: Sequence[Entry] = ()
     dry_run: bool = False
+    extras: Sequence[Entry] = ()
 
     @property
     def complete(self) -> bool:
-        """Whether everything selected was copied, or would be in a dry run."""
-        return all(entry.good for entry in self.entries) and not self.unverified
+        """Whether everything selected was copied, or would be in a dry run.
+
+        After a whole store is copied, the target must have nothing else. A part may be merged into existing secrets.
+        """
+        extras = [entry for entry in self.extras if self.inventory.whole or entry.outcome is not Outcome.EXTRA]
+        return all(entry.good for entry in (*self.entries, *extras)) and not self.unverified
 
 
 def migrate(source: Source, target: Target, *, concurrency: int, write: bool, progress: Progress) -> Report:
@@ -61,16 +69,17 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     """
     inventory = source.inventory()
     copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.refused]
-    copied += _documents(target, inventory.documents)
+    copied += _documents(target, inventory)
     doing = "copied" if write else "compared"
     copied += _secrets(source, lambda _: target, inventory.items, concurrency, partial(progress, doing))
-    if not write or not any(entry.outcome in _WRITTEN for entry in copied):
-        return Report(inventory, copied, dry_run=not write)
-    settled = {(entry.kind, entry.name) for entry in copied if not entry.good}
+    extras = [*_extra_objects(target, inventory), *_extra_secrets(target, inventory)]
+    if not write or not any(entry.outcome in _WRITTEN for entry in (*copied, *extras)):
+        return Report(inventory, copied, dry_run=not write, extras=extras)
+    settled = {(entry.kind, entry.name) for entry in (*copied, *extras) if not entry.good}
     before = {entry.name for entry in copied if entry.outcome is Outcome.SAME}
     exactly, as_before = target.comparing(), target.comparing(trust_times=True)
     latest = source.inventory()
-    again = [*_documents(exactly, latest.documents)]
+    again = [*_documents(exactly, latest)]
     again += _secrets(
         source,
         lambda item: as_before if item.source in before else exactly,
@@ -78,13 +87,68 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
         concurrency,
         partial(progress, "verified"),
     )
+    again += [*_extra_objects(exactly, latest), *_extra_secrets(exactly, latest)]
     differing = [e for e in again if e.outcome is not Outcome.SAME and (e.kind, e.name) not in settled]
-    return Report(inventory, copied, differing)
+    return Report(inventory, copied, differing, extras=extras)
 
 
-def _documents(target: Target, documents: Sequence[Document]) -> Iterator[Entry]:
-    for document in documents:
-        yield _attempt(document.kind, document.name, partial(target.document, document))
+def _documents(target: Target, inventory: Inventory) -> Iterator[Entry]:
+    """Copy the documents, with the grants last. Withhold each grant whose restrictions are not all in the target."""
+    missing = dict(inventory.unknown_restrictions)
+    for document in sorted(inventory.documents, key=lambda document: document.grant):
+        causes = [name for name, guards in missing.items() if document.grant and _is_guarded(document, guards)]
+        copy = partial(_withhold, target, document, causes) if causes else partial(target.document, document)
+        entry = _attempt(document.kind, document.name, copy)
+        if document.guards and not entry.good:
+            missing[f"{document.kind} {document.name}"] = document.guards
+        yield entry
+
+
+def _is_guarded(document: Document, guards: Sequence[str]) -> bool:
+    """Return whether a guard names the document or a folder that contains it. The guard "" covers everything."""
+    return any(
+        document.name == guard or (guard[-1:] in ("", "/") and document.name.startswith(guard)) for guard in guards
+    )
+
+
+def _withhold(target: Target, document: Document, causes: Sequence[str]) -> tuple[Outcome, str]:
+    note = f"it depends on {causes[0]}" + (f" and {len(causes) - 1} more" if causes[1:] else "")
+    if target.has(document):
+        note += "; the target already has it, and it is usable there without that restriction"
+    return Outcome.WITHHELD, note
+
+
+def _extra_objects(target: Target, inventory: Inventory) -> Iterator[Entry]:
+    """Name or prune the objects that only the target has, users and roles before the restrictions on them."""
+    for listing in inventory.listings:
+        try:
+            keys = target.extra_keys(listing)
+        except PermissionDenied:
+            yield Entry(FOLDER, listing.path, Outcome.FAILED, "the target token may not list it")
+            continue
+        for key in keys:
+            name = f"{listing.prefix}{key}"
+            if inventory.excludes(name.rstrip("/")):
+                continue
+            if listing.removable:
+                yield _attempt(listing.kind, name, partial(target.remove, f"{listing.path}/{key}"))
+            else:
+                yield Entry(listing.kind, name, Outcome.EXTRA, "not from the source; -prune does not remove it")
+
+
+def _extra_secrets(target: Target, inventory: Inventory) -> Iterator[Entry]:
+    """Name or prune the secrets that only the target has, except in folders that the source token cannot list."""
+    expected = {item.target for item in inventory.items}
+    for folder in inventory.folders:
+        try:
+            paths = [path for path in target.secret_paths(folder.target) if path not in expected]
+        except PermissionDenied:
+            inventory.leave_out(folder.source, "not checked for deleted secrets: the target token may not list it")
+            continue
+        for path in paths:
+            name = f"{folder.source}{path.removeprefix(folder.target)}"
+            if not inventory.excludes(name) and not name.startswith(tuple(inventory.refused)):
+                yield _attempt(SECRET, path, partial(target.remove, target.metadata_path(path)))
 
 
 def _secrets(

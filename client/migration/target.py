@@ -6,12 +6,14 @@ There is no journal file: the target's own state shows how far an interrupted ru
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
-from datetime import timedelta
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from holdfast.client.durations import format_duration
-from holdfast.client.migration.model import Document, Secret, Settings, Version, digest
+from holdfast.client.migration.model import Document, Listing, Secret, Settings, Version, digest
+from holdfast.client.migration.references import replace_ids
 from holdfast.client.results import KvMetadata, KvSecret, KvVersion
 from holdfast.client.sync import Client
 from holdfast.common import json_codec
@@ -35,6 +37,11 @@ class Outcome(enum.StrEnum):
     DIFFERS = "differs"
     """The target has different content, which was left unchanged."""
     FAILED = "failed"
+    WITHHELD = "withheld"
+    """A user or role was not written, because a restriction on it is not in the target."""
+    EXTRA = "extra"
+    """Only the target has the object, or versions that the source has deleted."""
+    REMOVED = "removed"
 
 
 class Target:
@@ -43,20 +50,26 @@ class Target:
     write: make changes; False for a dry run.
     overwrite: replace content that differs.
     trust_times: treat versions with the source's numbers and timestamps as copied, without reading them.
+    prune: remove what the source no longer has.
     """
 
-    def __init__(self, client: Client, *, write: bool, overwrite: bool = False, trust_times: bool = False) -> None:
+    def __init__(
+        self, client: Client, *, write: bool, overwrite: bool = False, trust_times: bool = False, prune: bool = False
+    ) -> None:
         self._client = client
         self._write = write
         self._overwrite = overwrite
         self._trust_times = trust_times
+        self._prune = prune
+        self._ids: dict[str, str] = {}
+        """The target's ID or accessor for each of the source's."""
         self._mounts: dict[str, bool] = {}
         """The KV mounts looked up so far, with trailing slashes, and whether each is versioned."""
 
     def comparing(self, *, trust_times: bool = False) -> Target:
         """Return a read-only view of the same cluster, for verification."""
         view = Target(self._client, write=False, trust_times=trust_times and self._trust_times)
-        view._mounts = self._mounts
+        view._mounts, view._ids = self._mounts, self._ids
         return view
 
     def document(self, document: Document) -> tuple[Outcome, str]:
@@ -65,25 +78,64 @@ class Target:
             serving = self._find_mount(document.mount)
             if serving and (document.kind == "mount" or serving != document.mount):
                 return Outcome.SAME, ""
-        try:
-            stored = dict(self._client.logical.read(document.path).data or {})
-            if document.also_read:
-                stored |= self._client.logical.read(document.also_read).data or {}
-        except NotFound:
-            written = self._write_document(document)
-            if document.mount:
-                self._find_mount(document.mount)
-            return Outcome.COPIED, written
-        other = [name for name in document.compared if not _is_equivalent(stored.get(name), document.data.get(name))]
+        if document.unsupported:
+            if not self.has(document):
+                raise FailedPrecondition(document.unsupported)
+            return Outcome.SAME, "created manually in the target, and not compared"
+        if missing := [id_ for id_ in document.references if id_ not in self._ids]:
+            raise FailedPrecondition(f"it refers to {', '.join(missing)}, which could not be copied")
+        if document.references:
+            ids = {id_: self._ids[id_] for id_ in document.references}
+            document = replace(document, data=replace_ids(document.data, ids))
+        stored = self._read_document(document)
+        if stored is None:
+            return Outcome.COPIED, self._write_document(document, None)
+        other = _differences(document, stored, document.data)
         if not other:
             return Outcome.SAME, ""
+        if document.initial is not None and not _differences(document, stored, document.initial):
+            return Outcome.COPIED, self._write_document(document, stored)
         if not self._overwrite:
             return Outcome.DIFFERS, f"the target has a different {', '.join(other)}"
-        return Outcome.OVERWRITTEN, self._write_document(document)
+        return Outcome.OVERWRITTEN, self._write_document(document, stored)
+
+    def has(self, document: Document) -> bool:
+        """Return whether the target has an object at a document's path."""
+        return self._read_document(document) is not None
+
+    def extra_keys(self, listing: Listing) -> list[str]:
+        """Return the keys of a collection that only the target has."""
+        if listing.table:
+            try:
+                keys = list(self._client.logical.read(listing.path).data or {})
+            except NotFound:
+                return []
+        else:
+            keys = self._list(listing.path)
+        return sorted(set(keys) - {self._ids.get(name, name) for name in listing.names})
+
+    def secret_paths(self, folder: str) -> Iterator[str]:
+        """Yield the paths of all secrets below a folder, which has a trailing slash."""
+        if self._known_mount(folder):
+            for key in self._list(self.metadata_path(folder).rstrip("/")):
+                yield from self.secret_paths(f"{folder}{key}") if key.endswith("/") else [f"{folder}{key}"]
+
+    def metadata_path(self, path: str) -> str:
+        """Return the API path that lists a folder, or that deletes a secret with all its versions."""
+        mount = self._known_mount(path)
+        return f"{mount}metadata/{path.removeprefix(mount)}" if self._mounts[mount] else path
+
+    def remove(self, path: str) -> tuple[Outcome, str]:
+        """Delete an object that only the target has, if pruning is enabled. Return the outcome and a note."""
+        if not self._prune:
+            return Outcome.EXTRA, ""
+        if self._write:
+            self._client.logical.delete(path)
+        return Outcome.REMOVED, ""
 
     def secret(self, path: str, secret: Secret) -> tuple[Outcome, str]:
         """Copy a secret to a path. Return the outcome and a note."""
-        mount = max((mount for mount in self._mounts if path.startswith(mount)), key=len, default="")
+        mount = self._known_mount(path)
         if not mount:
             if self._write:
                 raise NotFound("no KV mount serves the path in the target")
@@ -105,11 +157,53 @@ class Target:
         self._mounts[mount] = (info.get("options") or {}).get("version") != "1"
         return mount
 
-    def _write_document(self, document: Document) -> str:
+    def _known_mount(self, path: str) -> str:
+        return max((mount for mount in self._mounts if path.startswith(mount)), key=len, default="")
+
+    def _list(self, path: str) -> list[str]:
+        try:
+            return list((self._client.logical.list(path).data or {}).get("keys") or ())
+        except NotFound:
+            return []
+
+    def _read_document(self, document: Document) -> Mapping[str, Any] | None:
+        """Return the target's object, or None if there is none, and record its ID."""
+        try:
+            response = dict(self._client.logical.read(document.path).data or {})
+            if document.also_read:
+                response |= self._client.logical.read(document.also_read).data or {}
+        except NotFound:
+            return None
+        if not response:
+            return None
+        stored = document.select(response, document.data) if document.select else response
+        if stored is not None and document.source_id:
+            self._ids[document.source_id] = stored[document.id_field]
+        return stored
+
+    def _write_document(self, document: Document, stored: Mapping[str, Any] | None) -> str:
+        """Write a document over what is `stored`, and return the target's warnings.
+
+        A grant or a restriction is read back, because the target may have ignored a field. A new grant that lacks a
+        field is deleted again.
+        """
         if not self._write:
+            if document.source_id:
+                self._ids.setdefault(document.source_id, document.source_id)
             return ""
         data = document.data if document.load is None else document.load()
-        return " ".join(self._client.logical.write(document.written_to or document.path, data).warnings)
+        if document.verbatim:  # an empty string is sent only to clear a field, because enumerations reject it
+            data = {name: value for name, value in data.items() if value != "" or (stored or {}).get(name)}
+        path = document.written_to or document.path
+        warnings = self._client.logical.write(path, data, ignore_unknown=document.verbatim).warnings
+        if document.mount:
+            self._find_mount(document.mount)
+        read_back = document.verbatim or document.grant or document.guards or document.source_id
+        if read_back and (other := _differences(document, self._read_document(document) or {}, document.data)):
+            if document.grant and stored is None:
+                self._client.logical.delete(document.path)
+            raise FailedPrecondition(f"the target does not store the source's {', '.join(other)}")
+        return "" if document.verbatim else " ".join(warnings)
 
     def _copy_unversioned(self, path: str, secret: Secret) -> tuple[Outcome, str]:
         if len(secret.versions) > 1 or secret.settings != Settings():
@@ -135,9 +229,28 @@ class Target:
             existing = self._client.kv.get_metadata(path, mount=mount)
         except NotFound:
             return Outcome.COPIED, self._append(mount, path, secret, secret.versions)
+        to_destroy, to_delete = _removed_in_source(secret, existing)
+        if not to_destroy and not to_delete:
+            return self._update_versioned(mount, path, secret, existing)
+        removed = sorted(to_destroy + to_delete)
+        note = f"versions that the source has deleted or destroyed: {', '.join(map(str, removed))}"
+        if self._prune and self._write:
+            if to_destroy:
+                self._client.kv.destroy(path, to_destroy, mount=mount)
+            if to_delete:
+                self._client.kv.delete(path, to_delete, mount=mount)
+        outcome, other = self._update_versioned(mount, path, secret, existing, ignored=removed)
+        if outcome is Outcome.DIFFERS:
+            return outcome, f"{other}; {note}"
+        return Outcome.REMOVED if self._prune else Outcome.EXTRA, note
+
+    def _update_versioned(
+        self, mount: str, path: str, secret: Secret, existing: KvMetadata, ignored: Sequence[int] = ()
+    ) -> tuple[Outcome, str]:
+        """Update a secret that the target already has. The `ignored` versions are not compared."""
         current = secret.versions[-1] if secret.versions else None
         missing = [version for version in secret.versions if version.number > existing.current_version]
-        if self._is_prefix(mount, path, secret, existing):
+        if self._is_prefix(mount, path, secret, existing, ignored):
             if missing:
                 return Outcome.UPDATED, self._append(mount, path, secret, missing)
             other = "" if _settings_of(existing) == secret.settings else "other settings or custom metadata"
@@ -153,14 +266,14 @@ class Target:
             self._replace(mount, path, secret, existing, with_data=other == "other data")
         return Outcome.OVERWRITTEN, ""
 
-    def _is_prefix(self, mount: str, path: str, secret: Secret, existing: KvMetadata) -> bool:
+    def _is_prefix(self, mount: str, path: str, secret: Secret, existing: KvMetadata, ignored: Sequence[int]) -> bool:
         """Return whether the target's versions are a prefix of the source's."""
         if not existing.current_version:
             return True
         by_number = {version.number: version for version in secret.versions}
         if existing.current_version not in by_number:
             return False
-        common = [version for version in existing.versions if version.version in by_number]
+        common = [version for version in existing.versions if version.version in by_number.keys() - ignored]
         if self._trust_times and all(_alike_by_times(version, by_number[version.version]) for version in common):
             return True
         return self._same(mount, path, [(by_number[version.version], version.version) for version in common])
@@ -170,6 +283,8 @@ class Target:
 
         pairs: each has a source version and the number of a target version, where 0 means the current version.
         """
+        if not pairs:
+            return True
         wanted = [(path, number) for _, number in pairs]
         for (version, _), found in zip(pairs, self._client.kv.get_many(wanted, mount=mount), strict=True):
             if isinstance(found, HoldfastError):
@@ -242,6 +357,38 @@ def _to_import(version: Version) -> dict[str, Any]:
         fields["deletion_time"] = version.deletion.isoformat()
     data = version.load()
     return fields | ({"destroyed": True} if data is None else {"data": data})
+
+
+def _removed_in_source(secret: Secret, existing: KvMetadata) -> tuple[list[int], list[int]]:
+    """Return the copied versions that the source has since destroyed, and those that it has soft-deleted.
+
+    A version is a copy only if its number and creation time match, so versions written in the target are never listed.
+    """
+    source = {version.number: version for version in secret.versions}
+    copies = [
+        (found, version)
+        for found in existing.versions
+        if (version := source.get(found.version)) and version.created and version.created == found.created_time
+    ]
+    now = datetime.now(UTC)
+    to_destroy = [found.version for found, version in copies if version.destroyed and not found.destroyed]
+    to_delete = [
+        found.version
+        for found, version in copies
+        if not (version.destroyed or found.destroyed)
+        and _is_past(version.deletion, now)
+        and not _is_past(found.deletion_time, now)
+    ]
+    return to_destroy, to_delete
+
+
+def _is_past(moment: datetime | None, now: datetime) -> bool:
+    return moment is not None and moment <= now
+
+
+def _differences(document: Document, stored: Mapping[str, Any], wanted: Mapping[str, Any]) -> list[str]:
+    """Return the compared fields whose stored value is not the wanted value."""
+    return [name for name in document.compared if not _is_equivalent(stored.get(name), wanted.get(name))]
 
 
 def _alike_by_times(found: KvVersion, version: Version) -> bool:

@@ -1,4 +1,4 @@
-"""Vault, OpenBao or another store with their HTTP API as a source: KV versions 1 and 2, policies and auth methods.
+"""Vault, OpenBao or another store with their HTTP API as a source: its namespaces, mounts and KV secrets.
 
 The source is only read. On both sides, paths are prefixed with their namespace.
 """
@@ -11,13 +11,15 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.client.durations import parse_duration
-from holdfast.client.migration import vault_access, vault_transit
+from holdfast.client.migration import vault_access, vault_engines
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.migration.model import (
     Document,
+    Folder,
     Inventory,
     Item,
     LeftOut,
+    Listing,
     Secret,
     Settings,
     Version,
@@ -48,16 +50,23 @@ class VaultSource:
         self._mounts: dict[str, _Mount] = {}
 
     def inventory(self) -> Inventory:
-        contents = Inventory()
-        for namespace in [""] if self._selection.partial else ["", *self._namespaces("")]:
+        whole = not self._selection.partial
+        contents = Inventory(excludes=self._selection.excludes, whole=whole)
+        namespaces = ["", *self._namespaces("", contents)] if whole else [""]
+        for namespace in namespaces:
             if namespace:
                 path = namespace.rstrip("/")
                 contents.documents.append(Document("namespace", path, f"sys/namespaces/{path}", {}))
-            for path, mount in sorted(self._mounted(namespace).items()):
+            for path, mount in sorted(self._mounted(namespace, contents).items()):
                 if isinstance(mount, Mapping) and mount.get("type") not in _OWN:
                     self._add_mount(namespace, path, mount, contents)
-            if not self._selection.partial:
-                vault_access.read(self._api, namespace, contents)
+        if whole:
+            vault_access.read(self._api, namespaces, contents)
+        contents.left_out += [
+            LeftOut(document.name, f"this {document.kind} is excluded, so the target does not enforce the source's")
+            for document in contents.documents
+            if document.guards and self._selection.excludes(document.name)
+        ]
         contents.documents = [
             document for document in contents.documents if not self._selection.excludes(document.name)
         ]
@@ -74,12 +83,14 @@ class VaultSource:
                 single = any(item.source == self._selection.path for item in below)
                 contents.documents += self._mount(source_mount, namespace, mount, single=single)
                 contents.items += below
-        elif type_ == "transit" and not self._selection.partial:
-            vault_transit.read(self._api, namespace, path, mount.get("description") or "", contents)
-        elif self._selection.covers(whole):
-            contents.left_out.append(
-                LeftOut(whole, f"the engine {type_} is not copied: configure it again in the target")
-            )
+                if not single and (below or contents.whole):  # a mistyped -path must not prune the whole destination
+                    folder = whole if self._selection.covers(whole) else f"{self._selection.path}/"
+                    contents.folders.append(Folder(folder, self._selection.target(folder)))
+        elif self._selection.partial:
+            if self._selection.covers(whole):
+                contents.leave_out(whole, f"the engine {type_} is not copied: -path and -to copy only KV secrets")
+        elif self._selection.touches(whole):
+            vault_engines.read(self._api, namespace, path, mount, contents)
 
     def read(self, item: Item) -> Secret:
         mount = self._mounts[max((path for path in self._mounts if item.source.startswith(path)), key=len)]
@@ -102,22 +113,32 @@ class VaultSource:
             _moment(metadata.get("created_time")),
         )
 
-    def _namespaces(self, within: str) -> Iterator[str]:
-        """Yield the paths of all descendant namespaces, with trailing slashes."""
+    def _namespaces(self, within: str, contents: Inventory) -> Iterator[str]:
+        """Yield the paths of all selected descendant namespaces, with trailing slashes."""
+        path = f"{within}sys/namespaces"
         try:
-            names = self._api.names(f"{within}sys/namespaces")
+            names = self._api.names(path)
         except PermissionDenied:
+            contents.leave_out(path, "the token may not list namespaces: if there are any, they are not copied")
             return
+        contents.listings.append(Listing("namespace", path, frozenset(names), within, removable=False))
         for name in sorted(names):
-            yield f"{within}{name}"
-            yield from self._namespaces(f"{within}{name}")
+            if self._selection.touches(f"{within}{name}"):
+                yield f"{within}{name}"
+                yield from self._namespaces(f"{within}{name}", contents)
 
-    def _mounted(self, namespace: str) -> dict[str, Any]:
+    def _mounted(self, namespace: str, contents: Inventory) -> dict[str, Any]:
         """Return a namespace's mounts, or only those visible to the token if it cannot read sys/mounts."""
+        path = f"{namespace}sys/mounts"
         try:
-            return self._api.read(f"{namespace}sys/mounts")
+            mounts = self._api.read(path)
         except PermissionDenied:
+            if contents.whole:
+                contents.leave_out(path, "the token may not read it: only the mounts that the token can use are copied")
             return dict(self._api.read(f"{namespace}sys/internal/ui/mounts").get("secret") or {})
+        if contents.whole:
+            contents.listings.append(Listing("mount", path, frozenset(mounts), namespace, removable=False, table=True))
+        return mounts
 
     def _mount(self, mount: _Mount, namespace: str, facts: Mapping[str, Any], *, single: bool) -> Iterator[Document]:
         """Yield the target mount for a source mount, and its settings."""
@@ -126,6 +147,7 @@ class VaultSource:
             "type": "kv",
             "description": facts.get("description") or "",
             "options": {"version": "2" if mount.versioned else "1"},
+            "config": vault_engines.mount_config(facts),
         }
         whole = f"{namespace}{name}/"
         yield Document("mount", mount.path, f"{namespace}sys/mounts/{name}", mount_data, mount=whole)

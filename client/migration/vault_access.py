@@ -1,101 +1,153 @@
-"""Reads Vault's policies, and the users and roles of the auth methods that can be migrated.
+"""Reads everything that determines access in Vault: auth methods, identities, policies, quotas and audit devices.
 
-Passwords are hashed and secret IDs are not readable, so users and roles are copied without them and the report says how
-to set them.
+Each restriction names the grants that it guards, so that a restriction that cannot be copied never widens access.
 """
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from typing import Any
 
-from holdfast.client.migration.model import Document, Inventory, LeftOut
-from holdfast.proto.errors import NotFound, PermissionDenied
+from holdfast.client.migration import vault_auth
+from holdfast.client.migration.json_api import UnsupportedOperation
+from holdfast.client.migration.model import Document, Inventory, Listing
+from holdfast.client.migration.references import find_ids
+from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.vault_identity import IdentityReader
+from holdfast.client.migration.vault_objects import read_collection, to_document
+from holdfast.common import json_codec
+from holdfast.common.default_policy import DEFAULT_TEXT
+from holdfast.proto.errors import NotFound
 
-if TYPE_CHECKING:
-    from holdfast.client.migration.vault_api import VaultApi
+_IMPLICIT_PATHS = ("sys/internal/ui/mounts", "sys/internal/ui/mounts/*", "sys/internal/help/*")
+"""What Vault lets every token read without a policy, and Holdfast grants in `default`. `vault kv` needs the mounts."""
 
-_BUILT_IN = frozenset({"root", "default"})
-"""Built-in policies, which are not copied. The content of `default` depends on the product."""
+_POLICY_FIELDS = ("policies", "token_policies", "allowed_policies", "allowed_policies_glob")
 
 
-def read(api: VaultApi, namespace: str, inventory: Inventory) -> None:
-    """Add a namespace's policies and auth methods to the inventory. `namespace` is "" or ends with a slash."""
-    with inventory.record_refusal(f"{namespace}sys/policies/acl"):
-        inventory.documents += _policies(api, namespace)
-    methods: dict[str, Any] = {}
-    with inventory.record_refusal(f"{namespace}sys/auth"):
-        methods = api.read(f"{namespace}sys/auth")
-    for path, method in sorted(methods.items()):
-        if not isinstance(method, Mapping) or method.get("type") in ("token", "ns_token"):
-            continue
-        place, type_ = f"{namespace}auth/{path}", str(method.get("type"))
-        if type_ not in _METHODS:
-            inventory.left_out.append(
-                LeftOut(place, f"the auth method {type_} is not copied: configure a login for its users in the target")
+def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None:
+    """Add the access rules of the namespaces to the inventory. Each is "" or ends with a slash, parents first."""
+    mounts: dict[str, vault_auth.AuthMount] = {}
+    for namespace in namespaces:
+        with inventory.record_refusal(f"{namespace}sys/policies/password"):
+            inventory.documents += read_collection(
+                api, "password policy", f"{namespace}sys/policies/password", inventory
             )
+        mounts |= vault_auth.read(api, namespace, inventory)
+    identities = IdentityReader(api, mounts, inventory)
+    identities.read(namespaces)
+    for namespace in namespaces:
+        with inventory.record_refusal(f"{namespace}sys/policies/acl", guards=(namespace,)):
+            _add_policies(api, namespace, identities.ids, inventory)
+        for kind in ("egp", "rgp"):
+            _add_sentinel_policies(api, namespace, f"{namespace}sys/policies/{kind}", inventory)
+    with inventory.record_refusal("sys/audit", guards=("",)):
+        _add_audit_devices(api, inventory)
+    with inventory.record_refusal("sys/quotas", guards=("",)):
+        _add_quotas(api, inventory)
+    inventory.leave_out(
+        "auth/token/", "tokens, leases, cubbyholes and wrapped responses cannot be read: clients must log in again"
+    )
+
+
+def _add_policies(api: VaultApi, namespace: str, ids: Container[str], inventory: Inventory) -> None:
+    base = f"{namespace}sys/policies/acl"
+    names = api.names(base)
+    holders = [document for document in inventory.documents if document.name.startswith(namespace)]
+    holders = [document for document in holders if any(document.data.get(field) for field in _POLICY_FIELDS)]
+    for name in names:
+        if name == "root":
             continue
-        mount_data: dict[str, Any] = {"type": type_, "description": method.get("description") or ""}
-        if config := _settings(method.get("config") or {}):
-            mount_data["config"] = config
-        if type_ == "approle" and config.pop("user_lockout_config", None):
-            inventory.left_out.append(
-                LeftOut(place, "AppRole has no user lockout: limit its logins with a rate limit quota instead")
-            )
+        text = api.read(f"{base}/{name}").get("policy", "")
+        default = name == "default"
         inventory.documents.append(
-            Document("auth method", place, f"{namespace}sys/auth/{path.rstrip('/')}", mount_data)
-        )
-        with inventory.record_refusal(place):
-            members = list(_METHODS[type_](api, place))
-            inventory.documents += members
-            if members:
-                inventory.left_out.append(LeftOut(place, _SECRETS[type_].format(place)))
-
-
-def _settings(config: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the tuning parameters of an auth method that limit its tokens and logins."""
-    settings = _non_empty({name: config.get(name) for name in ("default_lease_ttl", "max_lease_ttl")})
-    if config.get("token_type") not in (None, "", "default-service"):
-        settings["token_type"] = config["token_type"]
-    if lockout := _non_empty(config.get("user_lockout_config") or {}):
-        settings["user_lockout_config"] = {name.removeprefix("user_"): value for name, value in lockout.items()}
-    return settings
-
-
-def _policies(api: VaultApi, namespace: str) -> Iterator[Document]:
-    for name in api.names(f"{namespace}sys/policies/acl"):
-        if name not in _BUILT_IN:
-            path = f"{namespace}sys/policies/acl/{name}"
-            yield Document(
-                "policy", f"{namespace}{name}", path, {"policy": api.read(path).get("policy", "")}, ("policy",)
+            Document(
+                "policy",
+                f"{namespace}{name}",
+                f"{base}/{name}",
+                {"policy": _with_implicit_paths(text) if default else text},
+                ("policy",),
+                initial={"policy": DEFAULT_TEXT} if default else None,
+                references=find_ids(text, ids),
+                guards=(namespace,) if default else _guarded_by(name, namespace, holders),
             )
+        )
+        if any("identity.entity.id" in line and "identity/entity/id/" not in line for line in text.splitlines()):
+            inventory.leave_out(
+                f"{namespace}{name}",
+                "the policy's paths contain entity IDs, which change: move the secrets to the new IDs",
+            )
+    inventory.listings.append(Listing("policy", base, frozenset({*names, "root", "default"}), namespace))
 
 
-def _users(api: VaultApi, mount: str) -> Iterator[Document]:
-    for name in api.names(f"{mount}users"):
-        path = f"{mount}users/{name}"
-        data = _non_empty(api.read(path))
-        yield Document("user", path, path, data, tuple(data))
+def _guarded_by(policy: str, namespace: str, holders: Sequence[Document]) -> list[str]:
+    """Return the grants through which a token can get a policy. Any policy can restrict what another one allows."""
+    guards: list[str] = []
+    for holder in holders:
+        patterns = [pattern for field in _POLICY_FIELDS for pattern in holder.data.get(field) or ()]
+        if any(pattern.lower() == policy or fnmatchcase(policy, pattern) for pattern in patterns):
+            if holder.kind == "LDAP group":  # its members can also get policies from other groups
+                guards.append(namespace)
+            guards += [holder.name] if holder.grant else holder.guards
+    return guards
 
 
-def _roles(api: VaultApi, mount: str) -> Iterator[Document]:
-    for name in api.names(f"{mount}role"):
-        path = f"{mount}role/{name}"
-        data = _non_empty(api.read(path))
-        with contextlib.suppress(NotFound, PermissionDenied):  # otherwise it gets a new role ID
-            data |= api.read(f"{path}/role-id")
-        yield Document("role", path, path, data, tuple(data), f"{path}/role-id" if "role_id" in data else "")
+def _with_implicit_paths(text: str) -> str:
+    """Return the text of Vault's default policy with the rules that Vault applies implicitly."""
+    paths = [path for path in _IMPLICIT_PATHS if f'"{path}"' not in text]
+    if not paths:
+        return text
+    if text.lstrip().startswith("{"):
+        policy = json_codec.loads(text.encode())
+        rules, added = policy.get("path") or {}, {path: {"capabilities": ["read"]} for path in paths}
+        return json_codec.dumps({**policy, "path": [*rules, added] if isinstance(rules, list) else rules | added})
+    lines = "".join(f'path "{path}" {{\n  capabilities = ["read"]\n}}\n' for path in paths)
+    return f"{text}\n# Added by `holdfast migrate vault`: Vault allows these reads without a policy.\n{lines}"
 
 
-_METHODS = {"userpass": _users, "approle": _roles}
+def _add_sentinel_policies(api: VaultApi, namespace: str, base: str, inventory: Inventory) -> None:
+    """Add Vault Enterprise's Sentinel policies as restrictions that cannot be copied."""
+    reason = "Holdfast has no Sentinel policies: replace it with ACL rules, then skip it with -exclude"
+    with inventory.record_refusal(base, guards=(namespace,)), suppress(UnsupportedOperation):
+        inventory.documents += [
+            Document("Sentinel policy", path, path, {}, guards=(namespace,), unsupported=reason)
+            for path in (f"{base}/{name}" for name in api.names(base))
+        ]
 
-_SECRETS = {
-    "userpass": "passwords cannot be read: set each with `holdfast write {}users/NAME password=-`",
-    "approle": "secret ids cannot be read: generate new ones with `holdfast write -f {}role/NAME/secret-id`",
-}
+
+def _add_audit_devices(api: VaultApi, inventory: Inventory) -> None:
+    try:
+        devices = api.read("sys/audit")
+    except (NotFound, UnsupportedOperation):
+        inventory.leave_out(
+            "sys/audit", "the source is a namespace: the audit devices, quotas and MFA of its parents are not copied"
+        )
+        return
+    for name, device in devices.items():
+        path = f"sys/audit/{name.rstrip('/')}"
+
+        def select(table: Mapping[str, Any], _wanted: Mapping[str, Any], name: str = name) -> Any:
+            return table.get(name)
+
+        data = {"type": device["type"], "description": device.get("description") or ""}
+        data["options"] = device.get("options") or {}
+        inventory.documents.append(  # the options are not compared: the operator may have chosen another file
+            Document("audit device", path, "sys/audit", data, ("type",), written_to=path, select=select, guards=("",))
+        )
 
 
-def _non_empty(data: Mapping[str, Any]) -> dict[str, Any]:
-    """Drop empty fields, which equal the target's defaults. `bind_secret_id` is kept, because it defaults to true."""
-    return {name: value for name, value in data.items() if value or name == "bind_secret_id"}
+def _add_quotas(api: VaultApi, inventory: Inventory) -> None:
+    for kind in ("rate-limit", "lease-count"):
+        for name, quota in api.read_all(f"sys/quotas/{kind}"):
+            ignored = ("name", "type", "inheritable", "counter", *(() if quota.get("group_by") else ("group_by",)))
+            document = to_document("quota", f"sys/quotas/{kind}/{name}", quota, ignored)
+            scope = str(quota.get("path") or "")
+            guarded = scope if scope.endswith("/") and "auth/" in scope else ""
+            inventory.documents.append(replace(document, guards=(guarded,)))
+    if any(document.kind == "quota" for document in inventory.documents):
+        inventory.leave_out(
+            "sys/quotas/config", "exempt paths and logging are not copied: compare the target's settings"
+        )

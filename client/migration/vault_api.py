@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from holdfast.client.migration.json_api import JsonApi, found
-from holdfast.proto.errors import PermissionDenied
+from holdfast.proto.errors import NotFound, PermissionDenied
 
 
 class VaultApi:
@@ -20,6 +21,19 @@ class VaultApi:
         query = f"?{urlencode(parameters)}" if parameters else ""
         body = found(self._api.get(f"/v1/{quote(path)}{query}"))
         return dict(body.get("data") or {}) if isinstance(body, dict) else {}
+
+    def read_optional(self, path: str) -> dict[str, Any]:
+        """Return the data at a path, or an empty dict if there is none."""
+        try:
+            return self.read(path)
+        except NotFound:
+            return {}
+
+    def read_all(self, path: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the key and data of each object under a path, except those that were deleted since the listing."""
+        for name in self.names(path):
+            if data := self.read_optional(f"{path}/{name}"):
+                yield name, data
 
     def version(self, path: str, number: int) -> dict[str, Any] | None:
         """Return a version's data, or None if it is deleted or destroyed (a 404 response with metadata)."""

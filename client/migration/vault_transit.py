@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holdfast.client.migration.model import Document, Inventory, LeftOut
+from holdfast.client.migration.model import Document, Inventory, Listing
 
 if TYPE_CHECKING:
     from holdfast.client.migration.vault_api import VaultApi
@@ -17,26 +17,37 @@ _NOT_EXPORTABLE = (
 )
 
 
-def read(api: VaultApi, namespace: str, path: str, description: str, inventory: Inventory) -> None:
-    """Add a transit mount and its exportable keys to the inventory."""
-    mount = f"{namespace}{path}"
-    mount_data = {"type": "transit", "description": description}
-    inventory.documents.append(
-        Document("mount", mount, f"{namespace}sys/mounts/{path.rstrip('/')}", mount_data, ("type",))
-    )
+def read(api: VaultApi, mount: str, inventory: Inventory) -> None:
+    """Add a transit mount's exportable keys to the inventory.
+
+    If a key stays behind, upsert is disabled. Otherwise an encrypt request would create a different key of the same
+    name, and the ciphertexts of the two keys could not be told apart.
+    """
+    keys: list[Document] = []
+    disable_upsert = True
     with inventory.record_refusal(mount):
-        for name in api.names(f"{mount}keys"):
+        found = dict(api.read_all(f"{mount}keys"))
+        copied = set()
+        for name, facts in found.items():
             key = f"{mount}keys/{name}"
-            facts = api.read(key)
-            if facts.get("exportable") and facts.get("allow_plaintext_backup"):
-                inventory.documents.append(_key(api, mount, name, facts))
-            else:
-                inventory.left_out.append(LeftOut(key, _NOT_EXPORTABLE.format(key)))
+            if not (facts.get("exportable") and facts.get("allow_plaintext_backup")):
+                inventory.leave_out(key, _NOT_EXPORTABLE.format(key))
+            elif not inventory.excludes(key):
+                keys.append(_key(api, mount, name, facts))
+                copied.add(name)
+        inventory.listings.append(Listing("key", f"{mount}keys", frozenset(copied), f"{mount}keys/", removable=False))
+        disable_upsert = copied != set(found) or bool(api.read_optional(f"{mount}config/keys").get("disable_upsert"))
+    if disable_upsert:
+        path, setting = f"{mount}config/keys", "disable_upsert"
+        inventory.documents.append(
+            Document("settings", path, path, {setting: True}, (setting,), initial={setting: False})
+        )
+    inventory.documents += keys
 
 
 def _key(api: VaultApi, mount: str, name: str, facts: Mapping[str, Any]) -> Document:
     path = f"{mount}keys/{name}"
-    compared = {member: facts.get(member) for member in ("type", "latest_version", "derived")}
+    compared = {member: facts.get(member) for member in ("type", "latest_version", "min_decryption_version", "derived")}
     return Document(
         "key",
         path,

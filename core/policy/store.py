@@ -16,6 +16,7 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
+from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
@@ -52,72 +53,6 @@ T = TypeVar("T")
 
 _EVERYTHING = frozenset(Capability) - {Capability.DENY}
 
-DEFAULT_TEXT = """\
-# What every token may do: with itself, and to find out what it may do.
-path "auth/token/lookup-self" {
-  capabilities = ["read"]
-}
-path "auth/token/renew-self" {
-  capabilities = ["update"]
-}
-path "auth/token/revoke-self" {
-  capabilities = ["update"]
-}
-path "sys/capabilities-self" {
-  capabilities = ["update"]
-}
-path "identity/entity/id/{{identity.entity.id}}" {
-  capabilities = ["read"]
-}
-path "identity/entity/name/{{identity.entity.name}}" {
-  capabilities = ["read"]
-}
-
-# With other applications: log in to them, see docs/auth-methods/oidc-provider.md.
-path "identity/oidc/provider/+/authorize" {
-  capabilities = ["read", "update"]
-}
-
-# About the paths that there are.
-path "sys/internal/help/*" {
-  capabilities = ["read"]
-}
-path "sys/internal/specs/openapi" {
-  capabilities = ["read"]
-}
-path "sys/internal/ui/resultant-acl" {
-  capabilities = ["read"]
-}
-path "sys/internal/ui/mounts" {
-  capabilities = ["read"]
-}
-path "sys/internal/ui/mounts/*" {
-  capabilities = ["read"]
-}
-
-# With what it was given: its leases, wrapped answers, its own cubbyhole.
-path "sys/leases/lookup" {
-  capabilities = ["update"]
-}
-path "sys/leases/renew" {
-  capabilities = ["update"]
-}
-path "sys/renew" {
-  capabilities = ["update"]
-}
-path "sys/wrapping/wrap" {
-  capabilities = ["update"]
-}
-path "sys/wrapping/lookup" {
-  capabilities = ["update"]
-}
-path "sys/wrapping/unwrap" {
-  capabilities = ["update"]
-}
-path "cubbyhole/*" {
-  capabilities = ["create", "read", "update", "delete", "list"]
-}
-"""
 
 WRAPPING_TEXT = """\
 # What a wrapping token may do: be unwrapped, once.

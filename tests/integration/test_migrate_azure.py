@@ -40,7 +40,7 @@ def test_secrets_arrive_with_versions_tags_and_times(holdfast: Holdfast, vault: 
     report = holdfast(f"migrate azure -source={vault.address} -to=secret/azure")
     assert "site: this secret is managed by a Key Vault certificate" in report
     assert "db: copied: versions without data, because they are deleted or disabled in the source: 1" in report
-    assert "the target matches the source" in report
+    assert "Everything that was copied is verified" in report
     found = holdfast.json("kv get secret/azure/db")["data"]
     assert (found["data"], found["metadata"]["version"]) == ({"value": "plain"}, 3)
     assert found["metadata"]["created_time"].startswith("2020-09-13T12:30:00")

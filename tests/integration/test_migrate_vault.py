@@ -1,5 +1,6 @@
 """`holdfast migrate vault` from a real Vault into a real cluster: everything that can be read arrives as it was."""
 
+import contextlib
 import os
 import re
 import signal
@@ -10,8 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.command import Holdfast
-from support.running import Running, eventually
+from support.running import Running, as_new, eventually
 from support.vault_server import VaultServer, vault_server
 
 from holdfast.client.migration.json_api import JsonApi
@@ -19,6 +22,8 @@ from holdfast.client.migration.run import migrate
 from holdfast.client.migration.selection import Selection
 from holdfast.client.migration.target import Target
 from holdfast.client.migration.vault import VaultSource
+from holdfast.common.default_policy import DEFAULT_TEXT
+from holdfast.proto.errors import NotFound
 
 PAGE = Path(__file__).parents[2] / "docs/getting-started/migrating.md"
 POLICY = 'path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n'
@@ -31,14 +36,35 @@ def vault() -> Iterator[VaultServer]:
 
 
 @pytest.fixture
+def empty_vault() -> Iterator[VaultServer]:
+    with vault_server() as server:
+        yield server
+
+
+@pytest.fixture(autouse=True)
+def reset_target(running: Running) -> Iterator[None]:
+    """Remove everything that a test migrated, because a migration of a whole store reports what only the target has."""
+    yield
+    with running.client() as client:
+        client.logical.write("sys/policies/acl/default", {"policy": DEFAULT_TEXT})
+        mfa, oidc = ("identity/mfa/login-enforcement", "identity/mfa/method/totp"), ("identity/oidc/role",)
+        for path in (*mfa, *oidc, "auth/token/roles", "sys/policies/password"):
+            with contextlib.suppress(NotFound):
+                for name in client.logical.list(path).data["keys"]:
+                    client.logical.delete(f"{path}/{name}")
+        client.logical.delete("identity/oidc/key/signing")
+    as_new(running)
+
+
+@pytest.fixture
 def moving(running: Running, vault: VaultServer, tmp_path: Path) -> Holdfast:
     """The command with the source's variables set beside the cluster's."""
     return Holdfast(running, home=tmp_path, **vault.environment)
 
 
-def counts(moving: Holdfast, flags: str = "", *, code: int = 0) -> dict[str, int]:
+def counts(moving: Holdfast, flags: str = "", *, code: int = 0, **environment: str) -> dict[str, int]:
     """What a migration counts, by kind and outcome."""
-    ended = moving.run(f"-format=json migrate vault {flags}")
+    ended = moving.run(f"-format=json migrate vault {flags}", **environment)
     assert ended.code == code, ended
     found: dict[str, int] = ended.json["counts"]
     return found
@@ -58,7 +84,7 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     kv.update_metadata("lowered", max_versions=3)  # which counts from the next write on
     sys_.enable_secrets_engine("kv", "team/old ones", description="since 2016", options={"version": "1"})
     vault.client.write("team/old ones/a%b/c", user="amy")
-    sys_.enable_secrets_engine("ssh")
+    sys_.enable_secrets_engine("totp")
     sys_.enable_secrets_engine("transit")
     vault.client.write("transit/keys/open", exportable=True, allow_plaintext_backup=True)
     vault.client.write("transit/keys/open/rotate")
@@ -75,8 +101,9 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     assert "Nothing was changed" in moving("migrate vault -dry-run")
     assert "web/" not in moving("kv list secret", code=2), "a dry run writes nothing"
     report = moving("migrate vault")
-    assert "the target matches the source" in report
-    assert "ssh/: the engine ssh is not copied" in report
+    assert "Everything that was copied is verified" in report
+    assert "the target matches the source" not in report
+    assert "totp/: the engine totp is not copied" in report
     assert "vault write transit/keys/closed/config exportable=true" in report
     assert "write auth/userpass/users/NAME password=-" in report
     assert "write -f auth/machines/role/NAME/secret-id" in report
@@ -101,21 +128,196 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     assert moving("kv get -field=user", "team/old ones/a%b/c") == "amy"
     mounts = moving.json("secrets list")
     assert mounts["team/old ones/"]["description"] == "since 2016"
-    assert "ssh/" not in mounts
+    assert "totp/" not in mounts
     assert moving(f"write -field=plaintext transit/decrypt/open ciphertext={ciphertext}") == "aGVsbG8="
+    moving("write transit/encrypt/closed plaintext=aGVsbG8=", code=2)
     assert "closed" not in moving("list transit/keys")
     assert moving("policy read web") == POLICY.strip()
     assert moving.json("read auth/userpass/users/amy")["data"]["token_ttl"] == 3600
     tuning = moving.json("read sys/auth/userpass/tune")["data"]
     assert (tuning["max_lease_ttl"], tuning["user_lockout_threshold"]) == (8 * 3600, 2)
-    moving("auth tune -user-lockout-threshold=3 -user-lockout-duration=1h userpass")
-    tuning = moving.json("read sys/auth/userpass/tune")["data"]
-    assert (tuning["user_lockout_threshold"], tuning["user_lockout_duration"]) == (3, 3600)
     role_id = vault.client.read("auth/machines/role/web/role-id")["data"]["role_id"]
     assert moving("read -field=role_id auth/machines/role/web/role-id") == role_id
 
     assert {outcome.rpartition(" ")[2] for outcome in counts(moving)} == {"same"}
     assert not list(tmp_path.iterdir()), "nothing is written on this side"
+
+    moving("auth tune -user-lockout-threshold=3 -user-lockout-duration=1h userpass")
+    tuning = moving.json("read sys/auth/userpass/tune")["data"]
+    assert (tuning["user_lockout_threshold"], tuning["user_lockout_duration"]) == (3, 3600)
+    assert counts(moving, code=2)["auth tuning differs"] == 1
+
+
+def rule(path: str, capability: str = "read") -> str:
+    return f'path "{path}" {{ capabilities = ["{capability}"] }}\n'
+
+
+def put(vault: VaultServer, path: str, /, **data: Any) -> Any:
+    """Write to the source, and return the response's data."""
+    response = vault.client.write_data(path, data=data)
+    return response.get("data") if isinstance(response, dict) else None
+
+
+def outcomes(report: dict[str, Any]) -> dict[str, str]:
+    """Return the outcomes other than `same` and `copied`, by name."""
+    entries = report["entries"] + report["only_in_target"] + report["unverified"]
+    return {entry["name"]: entry["outcome"] for entry in entries if entry["outcome"] not in ("same", "copied")}
+
+
+def test_restrictions_and_roles_are_copied(running: Running, moving: Holdfast, empty_vault: VaultServer) -> None:
+    vault = empty_vault
+    for method in ("userpass", "jwt", "kubernetes", "cert", "ldap"):
+        put(vault, f"sys/auth/{method}", type=method, config={"default_lease_ttl": "2h"})
+    accessor = vault.client.read("sys/auth/userpass")["data"]["accessor"]
+    for path in ("home/amy", "team", "common/motd", "common/forbidden"):
+        put(vault, f"secret/data/{path}", data={"a": "b"})
+    default = vault.client.read("sys/policies/acl/default")["data"]["policy"]
+    default += rule("secret/data/common/*") + rule("secret/data/common/forbidden", "deny")
+    put(vault, "sys/policies/acl/default", policy=default)
+    put(
+        vault, "sys/policies/acl/home", policy=rule(f"secret/data/home/{{{{identity.entity.aliases.{accessor}.name}}}}")
+    )
+    put(vault, "sys/policies/acl/team", policy=rule("secret/data/team"))
+    ids = {}
+    for name in ("amy", "disabled", "twofactor"):
+        put(vault, f"auth/userpass/users/{name}", password="first password", token_policies="home")
+        ids[name] = put(vault, "identity/entity", name=name, disabled=name == "disabled")["id"]
+        put(vault, "identity/entity-alias", name=name, mount_accessor=accessor, canonical_id=ids[name])
+    inner = put(vault, "identity/group", name="inner", member_entity_ids=[ids["amy"]])["id"]
+    put(vault, "identity/group", name="outer", member_group_ids=[inner], policies=["team"])
+    external = put(vault, "identity/group", name="external", type="external")["id"]
+    ldap = vault.client.read("sys/auth/ldap")["data"]["accessor"]
+    put(vault, "identity/group-alias", name="staff", mount_accessor=ldap, canonical_id=external)
+    totp = put(vault, "identity/mfa/method/totp", issuer="company")["method_id"]
+    put(vault, "identity/mfa/login-enforcement/admins", mfa_method_ids=[totp], identity_entity_ids=[ids["twofactor"]])
+    put(vault, "sys/audit/file", type="file", options={"file_path": "stdout"})
+    for engine in ("pki", "ssh", "database"):
+        put(vault, f"sys/mounts/{engine}", type=engine)
+    certificate = put(vault, "pki/root/generate/internal", common_name="Root", key_type="ec")["certificate"]
+    public_key = x509.load_pem_x509_certificate(certificate.encode()).public_key()
+    pem = public_key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    objects: dict[str, dict[str, Any]] = {
+        "sys/quotas/rate-limit/global": {"rate": 5000},
+        "sys/policies/password/digits": {"policy": 'length = 20\nrule "charset" { charset = "0123456789" }'},
+        "auth/token/roles/jobs": {"allowed_policies": ["team"], "renewable": False},
+        "auth/jwt/config": {"jwt_validation_pubkeys": [pem.strip()], "bound_issuer": "ci"},
+        "auth/jwt/role/ci": {"role_type": "jwt", "user_claim": "sub", "bound_audiences": ["ci"]},
+        "auth/kubernetes/config": {"kubernetes_host": "https://127.0.0.1:1", "kubernetes_ca_cert": certificate},
+        "auth/kubernetes/role/shop": {"bound_service_account_names": ["a"], "bound_service_account_namespaces": ["b"]},
+        "auth/cert/certs/web": {"certificate": certificate, "allowed_common_names": ["web"]},
+        "auth/ldap/groups/staff": {"policies": ["team"]},
+        "auth/ldap/users/amy": {"policies": ["team"]},
+        "identity/oidc/key/signing": {"allowed_client_ids": ["*"], "algorithm": "ES256"},
+        "identity/oidc/role/workload": {"key": "signing"},
+        "pki/roles/web": {"allowed_domains": ["example.org"], "allow_localhost": False},
+        "ssh/roles/admin": {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "admin"},
+        "database/roles/reader": {"db_name": "shop", "creation_statements": ["CREATE ROLE x"]},
+    }
+    for path, data in objects.items():
+        put(vault, path, **data)
+
+    moving("migrate vault -dry-run", **vault.environment)
+    moving("migrate vault", **vault.environment)
+
+    with running.client() as client:
+        for path, data in objects.items():
+            stored = client.logical.read(path).data
+            assert {name: stored[name] for name in data} == data, path
+        assert "file/" in client.logical.read("sys/audit").data
+        assert client.logical.read("identity/group/name/external").data["alias"]["name"] == "staff"
+        for name in ids:
+            client.logical.write(f"auth/userpass/users/{name}/password", {"password": "second password"})
+    login = "write auth/userpass/login/{} password='second password'"
+    auth = moving.json(login.format("amy"))["auth"]
+    assert auth["lease_duration"] == 7200
+    for path, code in {"home/amy": 0, "team": 0, "common/motd": 0, "common/forbidden": 2}.items():
+        moving(f"kv get secret/{path}", HOLDFAST_TOKEN=auth["client_token"], code=code)
+    moving(login.format("disabled"), code=2)
+    with running.client() as client:
+        pending = client.logical.write("auth/userpass/login/twofactor", {"password": "second password"}).auth
+    assert pending["mfa_requirement"]
+    assert not pending["client_token"]
+    assert {outcome.rpartition(" ")[2] for outcome in counts(moving, **vault.environment)} == {"same"}
+
+
+def test_logins_are_withheld_until_their_restrictions_are_copied(moving: Holdfast, empty_vault: VaultServer) -> None:
+    vault = empty_vault
+    for path in ("staff", "guests"):
+        put(vault, f"sys/auth/{path}", type="userpass")
+        put(vault, f"auth/{path}/users/amy", password="first password")
+    put(vault, "auth/guests/users/bob", password="first password", token_policies="stale")
+    stale = rule("secret/{{identity.entity.aliases.auth_userpass_00000000.name}}", "deny")
+    put(vault, "sys/policies/acl/stale", policy=stale)
+    duo = put(vault, "identity/mfa/method/duo", secret_key="a", integration_key="b", api_hostname="127.0.0.1:1")
+    accessor = vault.client.read("sys/auth/staff")["data"]["accessor"]
+    enforcement = "identity/mfa/login-enforcement/staff"
+    put(vault, enforcement, mfa_method_ids=[duo["method_id"]], auth_method_accessors=[accessor])
+
+    def run(flags: str = "", *, code: int, **environment: str) -> dict[str, str]:
+        ended = moving.run(f"-format=json migrate vault {flags}", **vault.environment | environment)
+        assert ended.code == code, ended
+        return outcomes(ended.json)
+
+    put(
+        vault,
+        "sys/policies/acl/blind",
+        policy=rule("identity/*", "deny") + 'path "*" { capabilities = ["read", "list", "sudo"] }',
+    )
+    blind = vault.client.auth.token.create(policies=["blind"])["auth"]["client_token"]
+    assert run(code=2, VAULT_TOKEN=blind)["auth/guests/users/amy"] == "withheld"
+    moving("read auth/guests/users/amy", code=2)
+
+    assert run(code=2) == {
+        enforcement: "failed",
+        "auth/staff/users/amy": "withheld",
+        "stale": "failed",
+        "auth/guests/users/bob": "withheld",
+    }
+    moving("read auth/guests/users/amy")
+    moving("read auth/guests/users/bob", code=2)
+    moving("read auth/staff/users/amy", code=2)
+
+    moving("write identity/mfa/method/totp method_name=app issuer=company")
+    method = moving("read -field=id identity/mfa/method/totp/app")
+    moving(f"write {enforcement} mfa_method_ids={method} auth_method_types=userpass")
+    assert run("-exclude=stale", code=0) == {}
+    moving("read auth/staff/users/amy")
+
+
+def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vault: VaultServer) -> None:
+    vault = empty_vault
+    put(vault, "sys/auth/userpass", type="userpass")
+    for name in ("amy", "bob"):
+        put(vault, f"auth/userpass/users/{name}", password="first password", token_policies="web")
+    for path in ("gone/a", "history", "history", "history"):
+        put(vault, f"secret/data/{path}", data={"a": "b"})
+    moving("migrate vault", **vault.environment)
+    moving("kv put secret/local a=b")
+    vault.client.delete("secret/metadata/gone/a")
+    vault.client.delete("auth/userpass/users/bob")
+    put(vault, "secret/destroy/history", versions=[1])
+    put(vault, "secret/delete/history", versions=[2])
+    put(vault, "secret/data/history", data={"a": "c"})
+    put(vault, "auth/userpass/users/amy", token_policies=[])
+
+    def run(flags: str, code: int) -> dict[str, str]:
+        ended = moving.run(f"-format=json migrate vault -exclude=secret/local {flags}", **vault.environment)
+        assert ended.code == code, ended
+        return outcomes(ended.json)
+
+    gone, amy = ("secret/gone/a", "secret/history", "auth/userpass/users/bob"), "auth/userpass/users/amy"
+    assert run("", 2) == dict.fromkeys(gone, "extra") | {amy: "differs"}
+    planned = run("-prune -overwrite -dry-run", 0)
+    moving("kv get secret/gone/a")
+    assert run("-prune -overwrite", 0) == planned == dict.fromkeys(gone, "removed") | {amy: "overwritten"}
+    assert run("", 0) == {}
+    moving("kv get secret/gone/a", code=2)
+    moving("read auth/userpass/users/bob", code=2)
+    moving("kv get secret/local")
+    assert moving.json(f"read {amy}")["data"]["token_policies"] == []
+    versions = moving.json("read secret/metadata/history")["data"]["versions"].values()
+    states = [(version["destroyed"], bool(version["deletion_time"])) for version in versions]
+    assert states == [(True, False), (False, True), (False, False), (False, False)]
 
 
 def test_a_run_that_was_killed_goes_on(running: Running, moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:

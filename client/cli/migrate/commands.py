@@ -104,16 +104,18 @@ _text_field = click.option(
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
 @click.option("--source", default="", metavar="URL", help="URL of the source Vault.  [default: VAULT_ADDR]")
+@click.option("--prune", is_flag=True, help="Permanently remove what only the target has. Try it with -dry-run first.")
 @_options
 @pass_app
-def vault(app: App, source: str, options: MigrateOptions) -> int:
+def vault(app: App, source: str, options: MigrateOptions, *, prune: bool = False) -> int:
     """Copy from HashiCorp Vault or OpenBao.
 
     VAULT_ADDR, VAULT_TOKEN (or `vault login`), VAULT_NAMESPACE, VAULT_CACERT, VAULT_CLIENT_CERT, VAULT_CLIENT_KEY and
     VAULT_SKIP_VERIFY configure the source. HOLDFAST_* variables and the global options configure the target.
 
-    By default, everything that Holdfast supports is copied: mounts, secrets with their versions, policies, users, roles
-    and namespaces. With -path or -to, only secrets are copied.
+    By default, the whole store is copied: namespaces, mounts, secrets with their versions, policies, identities, MFA
+    enforcement, quotas, audit devices, users and roles. The report names what Vault's API does not return. A user or
+    role is withheld if a restriction on it cannot be copied. With -path or -to, only secrets are copied.
 
     \b
     Examples:
@@ -134,6 +136,7 @@ def vault(app: App, source: str, options: MigrateOptions) -> int:
             VaultSource(api, Selection(options.path, options.to, options.exclude)),
             options,
             line,
+            prune=prune,
         )
 
 
@@ -195,7 +198,9 @@ def _names(options: MigrateOptions, text_field: str) -> CloudSelection:
     return CloudSelection(options.path, options.to or "secret", options.exclude, text_field)
 
 
-def _run(app: App, source: Source, options: MigrateOptions, line: ProgressLine | None = None) -> int:
+def _run(
+    app: App, source: Source, options: MigrateOptions, line: ProgressLine | None = None, *, prune: bool = False
+) -> int:
     from holdfast.client.cli.migrate.output import ProgressLine, as_json, as_text
     from holdfast.client.migration.run import migrate as carry_out
     from holdfast.client.migration.target import Target
@@ -203,7 +208,9 @@ def _run(app: App, source: Source, options: MigrateOptions, line: ProgressLine |
     line = line or ProgressLine()
     timeout: Mapping[str, Any] = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
     with app.quiet_client(**timeout) as client:
-        target = Target(client, write=not options.dry_run, overwrite=options.overwrite, trust_times=options.resume)
+        target = Target(
+            client, write=not options.dry_run, overwrite=options.overwrite, trust_times=options.resume, prune=prune
+        )
         try:
             report = carry_out(
                 source, target, concurrency=options.concurrency, write=not options.dry_run, progress=line.show

@@ -53,6 +53,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "counts": {f"{kind} {outcome}": count for (kind, outcome), count in sorted(_counts(report).items())},
         "entries": [_entry(entry) for entry in report.entries],
         "unverified": [_entry(entry) for entry in report.unverified],
+        "only_in_target": [_entry(entry) for entry in report.extras],
         "left_out": [{"name": left.name, "reason": left.reason} for left in report.inventory.left_out],
     }
 
@@ -67,16 +68,36 @@ def as_text(report: Report) -> str:
         )
     else:
         parts.append(_format_section("Notes", [entry for entry in report.entries if entry.good and entry.note]))
-    parts.append(_format_section("Not copied", [entry for entry in report.entries if not entry.good]))
+    problems = [entry for entry in (*report.entries, *report.extras) if not entry.good]
+    extras = [entry for entry in problems if entry.outcome is Outcome.EXTRA]
+    parts.append(_format_section("Not copied", [entry for entry in problems if entry.outcome is not Outcome.EXTRA]))
+    parts.append(_format_section("Only in the target (remove with -prune, or keep with -exclude)", extras))
+    parts.append(
+        _format_section("Would be removed" if report.dry_run else "Removed", [e for e in report.extras if e.good])
+    )
     parts.append(_format_section("Changed during the migration (run the command again)", report.unverified))
     if report.inventory.left_out:
         lines = [f"  {plain(left.name)}: {plain(left.reason)}" for left in report.inventory.left_out]
         parts.append("\n".join(["Migrate manually", *lines]))
-    if not report.entries:
-        parts.append("Nothing in the source matches the selection, or the token cannot list it.")
-    elif report.complete:
-        parts.append("Nothing was changed." if report.dry_run else "Verified: the target matches the source.")
+    parts.append(_conclude(report))
     return "\n\n".join(part for part in parts if part)
+
+
+def _conclude(report: Report) -> str:
+    """Return the report's last line, which claims a match only if nothing is missing, extra or left out."""
+    if not report.entries:
+        return "Nothing in the source matches the selection, or the token cannot list it."
+    if report.dry_run:
+        return "Nothing was changed."
+    if not report.complete:
+        return "Incomplete: the target differs from the source. Resolve the items above and run the command again."
+    if report.inventory.left_out:
+        return 'Everything that was copied is verified. The items under "Migrate manually" remain to be done.'
+    if not all(entry.good for entry in report.extras):
+        return "Everything that was copied is verified. The target also has secrets that the source does not have."
+    if any(entry.outcome is Outcome.SAME and entry.note for entry in report.entries):
+        return 'The target matches the source, except as described under "Notes".'
+    return "Verified: the target matches the source."
 
 
 def _format_section(title: str, entries: Sequence[Entry]) -> str:
@@ -92,7 +113,7 @@ def _format_section(title: str, entries: Sequence[Entry]) -> str:
 
 
 def _counts(report: Report) -> Counter[tuple[str, str]]:
-    return Counter((entry.kind, entry.outcome.value) for entry in report.entries)
+    return Counter((entry.kind, entry.outcome.value) for entry in (*report.entries, *report.extras))
 
 
 def _entry(entry: Entry) -> dict[str, str]:

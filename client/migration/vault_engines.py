@@ -1,0 +1,44 @@
+"""Reads Vault's secrets engines other than KV: their mounts, and the keys and roles that the API returns."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from holdfast.client.migration import vault_transit
+from holdfast.client.migration.model import Document, Inventory
+from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.vault_objects import as_grants, read_collection
+
+_WITH_ROLES = {
+    "pki": "CA keys cannot be read: import or generate an issuer. Certificates, revocations and the URL, CRL and ACME"
+    " settings are not copied",
+    "ssh": "the CA key cannot be read: import or generate one with `holdfast write {}config/ca`",
+    "database": "connection passwords cannot be read: configure each connection again. Static roles are not copied,"
+    " because creating one rotates a password that Vault still serves",
+}
+"""The engines whose roles are copied, and what remains to be done for each."""
+
+
+def mount_config(mount: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the tuning settings of an entry in sys/mounts that differ from the defaults."""
+    config = mount.get("config") or {}
+    names = ("default_lease_ttl", "max_lease_ttl", "audit_non_hmac_request_keys", "audit_non_hmac_response_keys")
+    return {name: config[name] for name in names if config.get(name)}
+
+
+def read(api: VaultApi, namespace: str, path: str, mount: Mapping[str, Any], inventory: Inventory) -> None:
+    """Add an engine's mount and contents to the inventory, and name what cannot be copied."""
+    place, type_ = f"{namespace}{path}", str(mount.get("type"))
+    if type_ != "transit" and type_ not in _WITH_ROLES:
+        inventory.leave_out(place, f"the engine {type_} is not copied: configure it again in the target")
+        return
+    data = {"type": type_, "description": mount.get("description") or "", "config": mount_config(mount)}
+    mount_path = f"{namespace}sys/mounts/{path.rstrip('/')}"
+    inventory.documents.append(Document("mount", place, mount_path, data, ("type",), guards=(place,)))
+    if type_ == "transit":
+        vault_transit.read(api, place, inventory)
+        return
+    with inventory.record_refusal(place):
+        inventory.documents += as_grants(read_collection(api, "role", f"{place}roles", inventory))
+    inventory.leave_out(place, _WITH_ROLES[type_].format(place))
