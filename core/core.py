@@ -706,7 +706,7 @@ class Core:
                         raise
             await self._committer.pause(call, attempt)
             self._gate()
-        raise AssertionError("unreachable: the deadline ends the loop")
+        raise AssertionError("unreachable code: the write retry loop ends only by returning or raising")
 
     async def _is_leader(self, call: Call) -> bool:
         """Return whether this node is the leader. If so, it has applied everything committed in earlier terms."""

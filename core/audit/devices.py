@@ -43,7 +43,7 @@ class _Enabled:
     """An enabled device. It opens at the first entry, and retries after a delay if that fails.
 
     after: pending closes to wait for, since one of them may hold the same file.
-    main: given in a worker process.
+    main: the main process's audit devices; None unless this is a worker process.
     """
 
     def __init__(
@@ -178,7 +178,7 @@ class AuditDevices:
     types: the available device types.
     on_failure, on_outage: passed to AuditBroker.
     elsewhere: tests a device on the other nodes before it is enabled; None for a single node.
-    main: given in a worker process.
+    main: the main process's audit devices; None unless this is a worker process.
     """
 
     def __init__(

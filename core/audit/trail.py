@@ -247,7 +247,7 @@ class AuditTrail:
         return (*lines[:-1], *self.take_subrequest_lines(), *approved, lines[-1])
 
     async def recorded(self, begun: asyncio.Future[bool]) -> None:
-        """Wait until a device has stored the entries. Raises AuditFailed."""
+        """Wait until a device has stored the entries. begun: the result of `begin_outcome`. Raises AuditFailed."""
         assert self._broker is not None
         await self._broker.taken(begun)
 
@@ -310,7 +310,11 @@ class AuditTrail:
 
 
 def hash_parameters(hasher: Hasher, data: dict[str, Any], token: TokenEntry | None, clear: Sequence[str]) -> Any:
-    """Return a request's parameters as its entries show them. token: None if the request has no valid token."""
+    """Hash a request's parameters for its audit entries.
+
+    token: None if the request has no valid token.
+    clear: the names of the fields that the audit log records in plaintext.
+    """
     return _scrub_unauthenticated(hasher, data, clear) if token is None else _scrubbed(hasher, data, clear)
 
 
@@ -343,8 +347,11 @@ class _Prehashed(dict[str, Any]):
 
 
 async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str]) -> Response:
-    """Return a response that gives the same audit entry without blocking the event loop. Data with many values is
-    hashed here, in the JSON thread."""
+    """Hash a response's data in the JSON thread if it has many values, so that auditing does not block the event loop.
+
+    Return a response that produces the same audit entry.
+    clear: the names of the fields that the audit log records in plaintext.
+    """
     if hasher is None or response.stored is not None or (response.derived and hasher in response.derived and not clear):
         return response
     if not is_expensive_value(response.data):
@@ -364,7 +371,10 @@ def response_fields(hasher: Hasher, response: Response, clear: Sequence[str]) ->
 
 
 def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
-    """Return a response's hashed data. The result is `Hashed` if it is cached for identical responses."""
+    """Return a response's hashed data. The result is `Hashed` if it is cached for identical responses.
+
+    clear: the names of the fields that the audit log records in plaintext.
+    """
     if response.raw is not None:
         return {"raw": hasher.hash(response.raw.body.decode("latin-1"))}
     if response.stored_data is not None:
@@ -398,7 +408,10 @@ def _load_stored(stored: StoredJson) -> Any:
 
 
 def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence[str]) -> Any:
-    """Hash request data for the audit log, with the limits for a request without a valid token."""
+    """Hash request data for the audit log, with the limits for a request without a valid token.
+
+    clear: the names of the fields that the audit log records in plaintext.
+    """
     if not UNAUTHENTICATED.covers(data):
         return hasher.scrub(data, UNAUTHENTICATED)
     short = [name for name in clear if len(dumps(data.get(name))) <= _UNAUTHENTICATED_CLEAR_CHARS_MAX]

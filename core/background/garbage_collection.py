@@ -43,7 +43,10 @@ class RemovedMounts(Protocol):
         ...
 
     def still_needed(self, mounts: Collection[str], removed_at: int) -> bool:
-        """On the primary: return whether a secondary may still have leases from mounts removed up to a revision."""
+        """On the primary: return whether a secondary may still have leases from these removed mounts.
+
+        mounts: their UUIDs. removed_at: the revision by which they were removed.
+        """
         ...
 
 

@@ -257,7 +257,7 @@ class Directory:
         return await select_names(ctx, self._view, kind)
 
     async def named_by(self, kind: str, key: str) -> str:
-        """Return the ID in an index entry, or ""."""
+        """Return the entity or group ID under `key` in an index, or "". kind: the index, such as "entity-name"."""
         record = await self._view.get(f"{kind}/{key}")
         return "" if record is None else record.decode()
 

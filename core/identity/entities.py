@@ -129,7 +129,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     before = await entities.entity(requested_id) if requested_id else await entities.entity_named(requested_name)
     if before is None and requested_id:
         raise NotFound(
-            "no entity has this id; if it was merged, read it to get the ID of the entity that it was merged into"
+            "no entity has this id; if the entity was merged, read identity/entity/id/<id> to get its new ID"
         )
     entity = before
     if entity is None:
@@ -183,7 +183,9 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
     others = [await entities.entity(id_) for id_ in from_ids]
     present = [entity for entity in others if entity is not None]
     if len(present) < len(others):
-        raise InvalidArgument("one of the IDs does not belong to an entity", field="from_entity_ids")
+        raise InvalidArgument(
+            "from_entity_ids contains an ID that does not belong to an entity", field="from_entity_ids"
+        )
     await effects.authorize(ctx, effects.WRITE_ENTITY, into)
     for entity in present:
         await effects.authorize(ctx, effects.DELETE_ENTITY, entity)

@@ -170,7 +170,9 @@ async def _set_members(groups: Directory, group: Group, ids: Sequence[str]) -> N
     for id_ in ids:
         entity = await groups.moved(id_)
         if entity is None:
-            raise InvalidArgument("one of the IDs does not belong to an entity", field="member_entity_ids")
+            raise InvalidArgument(
+                "member_entity_ids contains an ID that does not belong to an entity", field="member_entity_ids"
+            )
         member_ids.add(entity.id)
         joined = await with_groups(groups, entity, join=[group.id] if group.id not in entity.groups else [], leave=())
         if joined != entity:

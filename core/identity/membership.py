@@ -53,7 +53,7 @@ async def with_groups(directory: Directory, entity: Entity, *, join: Iterable[st
     groups = tuple([id_ async for id_ in paced(requested) if await directory.group(id_) is not None])
     if len(groups) > GROUPS_OF_ENTITY_MAX:
         raise FailedPrecondition(
-            f"an entity can be a direct member of at most {GROUPS_OF_ENTITY_MAX} groups, and this one would be"
+            f"an entity can be a direct member of at most {GROUPS_OF_ENTITY_MAX} groups, and this entity would be"
             f" in {len(groups)}: use nested groups instead"
         )
     if len(groups) > GROUPS_OF_ENTITY_MAX_AT_LEVEL_1:
@@ -78,7 +78,9 @@ async def set_member_groups(directory: Directory, group: Group, ids: Sequence[st
     for id_ in sorted(requested - current):
         member = await directory.group(id_)
         if member is None:
-            raise InvalidArgument("one of the IDs does not belong to a group", field="member_group_ids")
+            raise InvalidArgument(
+                "member_group_ids contains an ID that does not belong to a group", field="member_group_ids"
+            )
         if id_ == group.id:
             raise InvalidArgument("a group cannot be a member of itself", field="member_group_ids")
         await directory.put_group(msgspec.structs.replace(member, parents=(*member.parents, group.id)), member)
@@ -136,5 +138,6 @@ async def _check_ancestors(directory: Directory, group: Group) -> None:
                 pending.append(parent)
         if len(ancestors) > ANCESTORS_MAX:
             raise FailedPrecondition(
-                f"a group can have at most {ANCESTORS_MAX} ancestor groups, and one would have more: reduce the nesting"
+                f"a group can have at most {ANCESTORS_MAX} ancestor groups, and this change would exceed"
+                " that limit: reduce the nesting"
             )

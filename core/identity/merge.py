@@ -41,7 +41,7 @@ async def merge(
         )
     merged = tuple(dict.fromkeys([*into.merged, *(id_ for source in others for id_ in (source.id, *source.merged))]))
     if len(merged) > MERGED_MAX:
-        raise FailedPrecondition(f"over {MERGED_MAX} entities would have been merged into this one")
+        raise FailedPrecondition(f"over {MERGED_MAX} entities would have been merged into the target entity in total")
     aliases = _merge_aliases(into, others, keep, force=force)
     entity = msgspec.structs.replace(
         into,

@@ -255,7 +255,10 @@ def _queued(ctx: HandlerContext, warning: str) -> Response:
 
 
 def _tokens_revoked(found: int | None) -> Response:
-    """Return the response for a prefix without leases. found: the result of `revoke_tokens`."""
+    """Return the response to revoking a prefix that has no leases, but may have tokens.
+
+    found: the number of tokens revoked; None if their revocation continues in the background.
+    """
     if found is None:
         return Response(warnings=("the tokens under this prefix are being revoked",))
     nothing = ("nothing was revoked: there are no leases or tokens under this prefix",)

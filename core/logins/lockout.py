@@ -160,7 +160,11 @@ async def load(view: StorageView, path: str) -> Lock | None:
 async def check(
     view: StorageView, accessor: str, alias: str, now: datetime, counted: FailedLogins, config: LockoutConfig
 ) -> None:
-    """Raise PermissionDenied if a user is locked out."""
+    """Raise PermissionDenied if a user is locked out.
+
+    accessor, alias: the auth method's mount accessor and the username.
+    counted: this node's in-memory counts of failed logins.
+    """
     if counted.reached(accessor, alias, now.timestamp(), config):
         raise _locked_error(config.duration_s)
     lock = await load(view, lock_path(accessor, alias))

@@ -124,7 +124,9 @@ class MountsEngine:
         }
         paths = (
             PathSpec(
-                "mounts", {Operation.READ: OperationSpec(_list, "List the mounts.")}, "The enabled secrets engines."
+                "mounts",
+                {Operation.READ: OperationSpec(_list, "List the enabled secrets engines.")},
+                "The enabled secrets engines.",
             ),
             PathSpec(
                 "mounts/{path...}",

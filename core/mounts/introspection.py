@@ -79,7 +79,7 @@ class Introspection:
             ),
             PathSpec(
                 "ui/mounts",
-                {Operation.READ: OperationSpec(self._list_mounts, "List the mounts.")},
+                {Operation.READ: OperationSpec(self._list_mounts, "List the mounts that the token can see.")},
                 "The mounts that are visible to the token.",
                 tree=True,
             ),

@@ -79,7 +79,7 @@ def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
 
 
 def _variants(mount: Mounted, spec: PathSpec) -> Iterator[PathSpec]:
-    """Yield the paths that a declaration also serves, but that its OpenAPI path template does not express."""
+    """Yield the extra OpenAPI paths of a declaration: its `/tune` paths, and its list path without the last capture."""
     operations: dict[Operation, OperationSpec] = {
         operation: declared for operation, declared in spec.operations.items() if operation is not Operation.DELETE
     }

@@ -73,7 +73,7 @@ _METADATA: Mapping[str, Field] = {
 _CREATE: Mapping[str, Field] = {
     **_METADATA,
     "seal": Json("OpenBao's seal configuration. It is rejected, because a namespace has no seal of its own."),
-    "pgp_keys": Json("OpenBao's recipients of the namespace's key shares. It is rejected like seal."),
+    "pgp_keys": Json("OpenBao's PGP keys for encrypting key shares. Rejected, because a namespace has no seal."),
 }
 
 _SEAL_ACTIONS = ("seal", "unseal", "seal-status", "delete-sealed")

@@ -43,9 +43,11 @@ class Report:
     def note(
         self, namespace: str, rule: str, what: object, address: Address | None, now: datetime, *, staged: bool
     ) -> bool:
-        """Count a denial and return whether it is the first.
+        """Count a request that a network rule denied or would deny. Return whether it is the first in the rule's count.
 
-        namespace: the namespace ID. what: identifies the denying list; a different list resets the count.
+        namespace: the namespace ID.
+        what: identifies the CIDR list that denied the request; a different list resets the count.
+        staged: whether that list is report-only.
         """
         key = namespace, rule, staged
         entry = self._entries.get(key)

@@ -45,7 +45,7 @@ class Forwarder(Protocol):
 
 
 class HandOver(Exception):
-    """A worker process cannot serve a request, which has changed nothing yet. The node's main process serves it."""
+    """Raised in a worker process to pass a request that has changed nothing yet to the node's main process."""
 
 
 class MainProcess(Protocol):

@@ -26,7 +26,11 @@ from holdfast.storage.transaction import Transaction
 
 
 class Contexts:
-    """Builds handler contexts. workers, unauthenticated, outside: the pools from which `compute` chooses."""
+    """Builds handler contexts.
+
+    workers, unauthenticated, outside: the thread pools for authenticated requests, for unauthenticated requests and for
+        calls to external servers.
+    """
 
     def __init__(
         self,

@@ -128,6 +128,7 @@ class EffectGuard:
         """Return the policy decision for the canonical route of an operation that was requested by another route.
 
         Return None if the policy rule on the canonical route does not apply to this request.
+        own: the decision for the request's own path. settled: the request has passed MFA and obtained its approvals.
         """
         in_namespace = _in_namespace(routed)
         path = effect.full_path(routed.route.mount_path)

@@ -228,4 +228,4 @@ def act(run: Run, help: str, fields: Mapping[str, Field] | None = None, **how: A
 
 
 async def _in_a_transaction(ctx: HandlerContext, view: StorageView) -> NoReturn:  # noqa: ARG001
-    raise AssertionError("an action was run as a handler")
+    raise AssertionError("a node operation was run as a handler, but it must run outside a transaction")

@@ -136,7 +136,11 @@ class RouteEffect:
     def request(
         self, operation: Operation, captures: Mapping[str, str], data: Mapping[str, Any]
     ) -> EffectRequest | None:
-        """Return what the core must check before the handler runs, or None if there is nothing to check."""
+        """Restate a request as one to the effect's canonical route, for the policy check before the handler runs.
+
+        Return None if no such check applies: the request lacks the effect, already uses the canonical route, or is
+        checked by its handler.
+        """
         effect, via = self.effect, self.via
         if via.in_handler or via.route == effect.route or via.only_on not in (None, operation):
             return None

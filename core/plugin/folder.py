@@ -51,7 +51,11 @@ class Folder(Generic[R]):
         deletion: str = "",
         patch: OperationSpec | None = None,
     ) -> tuple[PathSpec, ...]:
-        """Return the list path and the record path. The string arguments are their help."""
+        """Return the API paths that list the records and that read, write and delete one record.
+
+        about, several: the help for the path of one record and for the list path.
+        reading, deletion: replace the default help of the read and delete operations.
+        """
         operations = {
             Operation.READ: OperationSpec(self.read, reading or f"Read the {self._one}."),
             Operation.UPDATE: write,
@@ -68,7 +72,7 @@ class Folder(Generic[R]):
         )
 
     def list_path(self, path: str, several: str) -> PathSpec:
-        """Return a path that lists the records."""
+        """Return an API path that lists the records. several: the help for that path."""
         return PathSpec(
             path, {Operation.LIST: OperationSpec(self.names, f"List the {self._one} names.", PAGING)}, several
         )

@@ -190,7 +190,7 @@ def _minute(text: str) -> int:
 
 
 def _days(text: str | None) -> frozenset[int] | None:
-    """Parse weekdays such as `Mon-Fri` or `Sat,Sun`. None means every day; invalid input returns None."""
+    """Parse weekdays such as `Mon-Fri` or `Sat,Sun`. Return all days if `text` is None, and None if it is invalid."""
     if text is None:
         return frozenset(range(7))
     parsed: set[int] = set()

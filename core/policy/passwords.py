@@ -120,7 +120,8 @@ async def generate_password(
     policy = read(text)
     if any(set(without).intersection(charset.characters) for charset in policy.charsets):
         raise FailedPrecondition(
-            f"these passwords cannot contain {' '.join(without)}: remove those characters from the password policy"
+            f"passwords for this engine cannot contain {' '.join(without)}: remove those characters from the"
+            " password policy"
         )
     return policy.make(random_bytes)
 

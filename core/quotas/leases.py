@@ -90,7 +90,10 @@ class LeaseQuotas:
             await self._await_count(full)
 
     def ended(self, reservation: LeaseReservation, *, given: bool, unknown: bool) -> None:
-        """Finish a reservation when its request ends. unknown: the write may still commit."""
+        """Finish a lease quota reservation when its request ends.
+
+        given: the lease was issued. unknown: the lease's write may still commit.
+        """
         self._unknown += unknown
         self._tallies.ended(reservation, given=given or unknown)
         if reservation.refused_by is not None and self._on_refused is not None:
@@ -126,7 +129,7 @@ class LeaseQuotas:
         """
         term = self._consensus.leader_term()
         if not term:
-            raise NotLeader("this node does not lead (any more)", details={"leader_id": self._consensus.leader_id()})
+            raise NotLeader("this node is not the leader", details={"leader_id": self._consensus.leader_id()})
         if term != self._term:
             self._term = term
             self._tallies.forget()

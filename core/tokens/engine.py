@@ -196,7 +196,11 @@ class TokenEngine:
                 tree=True,
             ),
             _update_path(
-                "lookup-accessor", _lookup_accessor, "Look up the properties of a token.", _ACCESSOR, tree=True
+                "lookup-accessor",
+                _lookup_accessor,
+                "Look up the properties of a token by its accessor.",
+                _ACCESSOR,
+                tree=True,
             ),
             _update_path(
                 "renew-self", self._renew_self, "Renew the calling token.", _INCREMENT, tree=True, asks_outside=True
@@ -207,14 +211,16 @@ class TokenEngine:
             _update_path(
                 "renew-accessor",
                 self._renew_accessor,
-                "Renew a token.",
+                "Renew a token by its accessor.",
                 {**_ACCESSOR, **_INCREMENT},
                 tree=True,
                 asks_outside=True,
             ),
             _update_path("revoke-self", _revoke_self, "Revoke the calling token and its children.", {}, tree=True),
             _update_path("revoke", _revoke, "Revoke a token and its children.", _TOKEN),
-            _update_path("revoke-accessor", _revoke_accessor, "Revoke a token and its children.", _ACCESSOR),
+            _update_path(
+                "revoke-accessor", _revoke_accessor, "Revoke the token with an accessor, and its children.", _ACCESSOR
+            ),
             _update_path(
                 "revoke-orphan", _revoke_orphan, "Revoke a token and make its children orphans.", _TOKEN, sudo=True
             ),

@@ -182,7 +182,7 @@ async def _other_subjects(
 
 
 async def _owner(view: StorageView, entity_ids: Sequence[str], method_id: str) -> str:
-    """Return the first of the entities that has a factor of a method, or "" if none has."""
+    """Return the ID of the first of these entities that is enrolled in an MFA method, or "" if none is."""
     for entity_id in entity_ids:
         if await factors.load(view, entity_id, method_id) is not None:
             return entity_id

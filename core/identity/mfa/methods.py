@@ -185,7 +185,9 @@ async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     settings, method = await settings_of(tree, ctx.scope), await _own_method(ctx, tree)
     if used := [item.name for item in settings.enforcements.values() if method.id in item.methods]:
-        raise FailedPrecondition(f"login enforcements use this method: {', '.join(used)}: change them first")
+        raise FailedPrecondition(
+            f"login enforcements use this method: {', '.join(used)}: update or delete those enforcements first"
+        )
     remaining = {id_: item for id_, item in settings.methods.items() if id_ != method.id}
     store(tree, ctx.scope, msgspec.structs.replace(settings, methods=remaining))
     return Response()

@@ -143,7 +143,11 @@ _WITH_KEY_INFO = ("client", "provider")
 def _crud_paths(
     folder: str, parameters: Mapping[str, Field], write: Write, show: Show, help_: str
 ) -> Sequence[PathSpec]:
-    """Return the list, read, write and delete paths for one kind of object."""
+    """Return the list, read, write and delete paths for one kind of OIDC object.
+
+    folder: the kind, such as "key" or "role".
+    write, show: the functions that store an object and that return its response data.
+    """
 
     async def put(ctx: HandlerContext, view: StorageView) -> Response:
         await write(ctx, Store(view), fields.checked_name(ctx.fields["name"]))
@@ -158,7 +162,9 @@ def _crud_paths(
     async def delete(ctx: HandlerContext, view: StorageView) -> Response:
         store, name = Store(view), ctx.fields["name"]
         if users := await _referrers(store, folder, name):
-            raise FailedPrecondition(f"this {folder} is in use by {', '.join(users[:10])}: change those first")
+            raise FailedPrecondition(
+                f"this {folder} is in use by {', '.join(users[:10])}: update or delete those objects first"
+            )
         if folder == "client" and (client := await store.get(f"client/{name}", Client)) is not None:
             store.view.delete(f"client-id/{client.id}")
         store.view.delete(f"{folder}/{name}")
@@ -209,7 +215,7 @@ async def _referrers(store: Store, folder: str, name: str) -> list[str]:
 
 
 def _supplied(ctx: HandlerContext, names: Mapping[str, str]) -> dict[str, Any]:
-    """Return the supplied parameters under their record field names."""
+    """Return the request's non-empty parameters, keyed by record field. names: maps each parameter to its field."""
     return {attribute: ctx.data[name] for name, attribute in names.items() if ctx.data.get(name) not in (None, "")}
 
 

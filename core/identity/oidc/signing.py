@@ -22,7 +22,10 @@ ALGORITHMS = ("RS256", "RS384", "RS512", *_CURVES, "EdDSA")
 
 
 def generate(algorithm: str, number: int) -> bytes:  # noqa: ARG001  (two of one request differ in it)
-    """Generate a private key. An RSA key takes about 0.1 s."""
+    """Generate a private key in PKCS #8 DER. An RSA key takes about 0.1 s.
+
+    number: distinguishes the keys that one request generates, because `compute` memoizes calls by their arguments.
+    """
     key: Any
     if algorithm.startswith("RS"):
         key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -91,7 +94,10 @@ def to_jwks(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
 
 
 def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any] | None:
-    """Return the claims of an unexpired JWT that one of the keys signed, or None for any other token."""
+    """Return the claims of an unexpired JWT that one of the keys signed, or None for any other token.
+
+    wanted: arguments for `jwt.decode`, such as the expected `audience`.
+    """
     try:
         key_id = jwt.get_unverified_header(token).get("kid")
     except jwt.InvalidTokenError:

@@ -63,7 +63,7 @@ class LeaseEngine:
             PathSpec(
                 "config/{role}",
                 {Operation.UPDATE: OperationSpec(self._config, "Create or replace a role.", CONFIG)},
-                "A role.",
+                "A role, which sets the lease terms of its test credentials.",
                 captures=_ROLE,
             ),
             PathSpec(
@@ -82,8 +82,8 @@ class LeaseEngine:
                 {Operation.LIST: OperationSpec(self._list, "List the revoked credentials."), **page},
                 "Revoked credentials.",
             ),
-            PathSpec("live/{number}", reading, "Credentials that are not revoked.", captures=_NUMBER),
-            PathSpec("gone/{number}", reading, "Revoked credentials.", captures=_NUMBER),
+            PathSpec("live/{number}", reading, "An issued credential that is not revoked.", captures=_NUMBER),
+            PathSpec("gone/{number}", reading, "The tombstone of a revoked credential.", captures=_NUMBER),
         )
 
     async def _config(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -117,7 +117,7 @@ class LeaseEngine:
         record = await view.get(f"config/{role}")
         config = _read(record)
         if config.get("failures"):
-            raise Unavailable("the credential cannot be revoked yet")
+            raise Unavailable("the credential cannot be revoked yet: its role has `failures` set")
         gone = _read(await view.get(f"gone/{number}")) or {"asked": 0}
         view.put(f"gone/{number}", json.dumps({"asked": gone["asked"] + 1, "at": context.now.timestamp()}).encode())
         view.delete(f"live/{number}")

@@ -183,7 +183,7 @@ class Trial:
         if spec.exists is not None and Operation(sample.operation) in _FALLBACK:
             await spec.exists(context, view)
             if view.wrote:
-                raise NotConforming(f"{sample}: `exists` has written")
+                raise NotConforming(f"{sample}: `exists` has written to storage, but an existence check must only read")
         return await declared.handler(context, view)
 
     def match(self, engine: Engine, sample: Sample) -> tuple[PathSpec, OperationSpec, Mapping[str, str]]:

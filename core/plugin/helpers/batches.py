@@ -69,7 +69,11 @@ PARTIAL_FAILURE = Integer(
 async def answer(
     data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
 ) -> Response:
-    """Serve a single or batch request. blank: the fields of a failed item's result, besides its error."""
+    """Serve a single or batch request.
+
+    members: the parameters of one item. serve: processes one item.
+    blank: the fields of a failed item's result, besides its error.
+    """
     return Response(data=(await _serve_items(data, members, serve, blank or {}))[0])
 
 

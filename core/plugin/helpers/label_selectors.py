@@ -60,7 +60,7 @@ def _check_selector(selector: Mapping[str, Any]) -> None:
             raise ValueError("In and NotIn need a list of values, and the other operators take none")
         values += [expression["key"], *listed]
     if not all(isinstance(value, str) for value in values):
-        raise ValueError("labels are strings")
+        raise ValueError("label keys and values must be strings")
 
 
 def matches_selector(text: str, labels: Mapping[str, str]) -> bool:

@@ -69,13 +69,23 @@ _COUNT_OR_SOURCE = {"count": "Number of bytes to generate, or an entropy source.
 
 TOOL_PATHS = (
     PathSpec("random", _DRAW, "Generates random bytes."),
-    PathSpec("random/{count}", _DRAW, "Generates random bytes.", captures=_COUNT_OR_SOURCE),
+    PathSpec(
+        "random/{count}",
+        _DRAW,
+        "Generates random bytes, with the byte count or the entropy source in the path.",
+        captures=_COUNT_OR_SOURCE,
+    ),
     PathSpec(
         "random/{origin}/{count}",
         _DRAW,
-        "Generates random bytes.",
+        "Generates random bytes, with the entropy source and the byte count in the path.",
         captures={**_COUNT, "origin": "Entropy source, like the source parameter."},
     ),
-    PathSpec("hash", _DIGEST, "Computes a hash."),
-    PathSpec("hash/{name}", _DIGEST, "Computes a hash.", captures={"name": "Hash algorithm. Defaults to sha2-256."}),
+    PathSpec("hash", _DIGEST, "Hashes the input data with the algorithm in the algorithm parameter."),
+    PathSpec(
+        "hash/{name}",
+        _DIGEST,
+        "Hashes the input data with the algorithm named in the path.",
+        captures={"name": "Hash algorithm. Defaults to sha2-256."},
+    ),
 )

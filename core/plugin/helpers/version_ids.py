@@ -20,7 +20,10 @@ def id_of(whole: str, number: int) -> str:
 
 
 def number_of(whole: str, versions: Container[int], latest: int, text: str) -> int:
-    """Return the version number for an ID, a number or "latest". Raises NotFound."""
+    """Return the version number that `text` names: a version ID, a number or "latest". Raises NotFound.
+
+    whole: the ID of the owning object. versions: the numbers of its existing versions.
+    """
     if text == LATEST:
         number = latest
     elif matched := _ID.fullmatch(text.lower()):

@@ -52,7 +52,10 @@ class Hsm(Protocol):
         iv: bytes = b"",
         aad: bytes = b"",
     ) -> bytes:
-        """Perform an operation with a key. `algorithm` is a JSON Web Algorithms name."""
+        """Perform a cryptographic operation on `value` with a key in the HSM.
+
+        kind: the key type. does: the operation, such as "sign". algorithm: a JSON Web Algorithms name.
+        """
         ...
 
     async def destroy(self, label: str, object_id: bytes = b"") -> None:
@@ -99,7 +102,10 @@ def label_of(key_id: str) -> str:
 
 
 def mark_for_destruction(view: StorageView, leftover: str, after: int = 0) -> None:
-    """Mark HSM objects for destruction after a Unix time."""
+    """Mark HSM objects for destruction once the Unix time `after` has passed.
+
+    leftover: a key's label for all its objects, or "<label>:<object ID in hex>" for one object.
+    """
     view.put(f"{LEFTOVER}/{leftover}", str(after).encode())
 
 

@@ -73,7 +73,7 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         )
 
     def followed(self, created: datetime, ttl_s: int) -> Attributes:
-        """Return the attributes for the next version, with a new validity period."""
+        """Return the attributes for the next key version, which expires `ttl_s` seconds after `created` (0: never)."""
         expires = created + timedelta(seconds=ttl_s) if ttl_s else None
         return Attributes(expires=expires, operations=self.operations, tags=self.tags)
 

@@ -48,9 +48,9 @@ def read_pkcs12(data: bytes, password: str) -> bytes:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise ValueError("reading the file timed out") from None
+        raise ValueError("reading the PKCS #12 file timed out") from None
     if done.returncode or not done.stdout:
-        raise ValueError("it is not a PKCS #12 file, or the password is wrong")
+        raise ValueError("the data is not a PKCS #12 file, or the password is wrong")
     return done.stdout
 
 
