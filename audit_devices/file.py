@@ -310,9 +310,10 @@ class _FileSink:
         return sorted(found, key=lambda file: int(file.name[len(begin) :]))
 
     def _open_file(self, *, go_on: bool = True) -> None:
-        """Open and lock the file.
+        """Open and lock the audit log file.
 
-        go_on: resume the hash chain from its last line or the newest rotated file, instead of from this device's state.
+        go_on: whether to resume the hash chain from the last line on disk (in this file or the newest rotated file).
+            Otherwise the chain continues from its state in memory.
         """
         settings = self._settings
         flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC

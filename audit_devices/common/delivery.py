@@ -255,7 +255,10 @@ class Sender:
             self._recent_bytes -= len(self._recent.popleft())
 
     async def _try(self, *, again: bool) -> bool:
-        """Send the pending lines once. Returns whether to retry over a new connection."""
+        """Send the pending lines once. Returns whether to retry over a new connection.
+
+        again: whether a failure on a reused connection may be retried. Any other failure is raised.
+        """
         fresh = await self._transport.connect()
         try:
             await self._transport.send([*self._recent, *self._unsettled] if fresh else self._unsettled)

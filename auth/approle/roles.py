@@ -253,7 +253,9 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
     role = await known_role(ctx, view)
     values = [value for value in ctx.data.values() if value is not None]
     if len(values) != 1:
-        raise InvalidArgument(f"set {name}, under exactly one of its names", field=name)
+        raise InvalidArgument(
+            f"send exactly one value for {name}: use either that parameter or its alias, if it has one", field=name
+        )
     _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: values[0]}))
     return Response()
 

@@ -170,6 +170,7 @@ def _within(requested: int | None, bound: int, name: str, of_role: str) -> int:
     """Return the limit requested for a new secret ID, or the role's limit (`bound`) if none was requested.
 
     0 means unlimited. Raises InvalidArgument if the requested limit exceeds the role's.
+    name, of_role: the names of the request parameter and of the role parameter, for the error message.
     """
     if requested is None:
         return bound

@@ -85,7 +85,7 @@ async def admit(
 ) -> str:
     """Record an instance's login, and return the nonce if one was generated. Raises LoginRejected.
 
-    given: the client's nonce, "" to disallow reauthentication, or None to generate a nonce.
+    value: the client's nonce, "" to disallow reauthentication, or None to generate a nonce.
     once: whether the role disallows reauthentication. moves: whether a restarted instance may log in without its nonce.
     """
     before, nonce = await load_instance_entry(view, document.instance_id), value or ""

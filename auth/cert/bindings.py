@@ -299,12 +299,12 @@ def _string(der: bytes) -> str:
 
 def _for_clients(policy: Any, certificate: x509.Certificate, usage: x509.ExtendedKeyUsage | None) -> None:  # noqa: ARG001
     if usage is not None and not _CLIENT & set(usage):
-        raise ValueError("not valid for client authentication")
+        raise ValueError("the certificate is not valid for client authentication")
 
 
 def _signs(policy: Any, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:  # noqa: ARG001
     if usage is not None and not usage.key_cert_sign:
-        raise ValueError("not valid for signing certificates")
+        raise ValueError("the CA certificate is not valid for signing certificates")
 
 
 _ANY = verification.Criticality.AGNOSTIC

@@ -109,7 +109,10 @@ def build_crl_metadata(
 def check_crl(
     listed: CrlMetadata, encoded: bytes, certificate: x509.Certificate, issuer: x509.Certificate | None, now: datetime
 ) -> None:
-    """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted. issuer: None if unknown."""
+    """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted.
+
+    listed, encoded: the CRL's metadata and its DER. issuer: the certificate's CA, or None if it is unknown.
+    """
     crl = x509.load_der_x509_crl(encoded)
     if issuer is not None and not _signed(crl, issuer):
         raise Revoked("a CRL is not signed by the CA that it names")
@@ -129,9 +132,13 @@ def check_successor(
     """
     signers = [ca for ca in cas if ca.subject == stored.issuer and _signed(stored, ca)]
     if signers and not _signed(fetched_crl, signers[0]):
-        raise Unavailable("the fetched CRL is not signed by the CA of the stored one: write it again if the CA changed")
+        raise Unavailable(
+            "the fetched CRL is not signed by the CA of the stored CRL: if the CA changed, write crls/<name> again"
+        )
     if _scope(fetched_crl) != _scope(stored):
-        raise Unavailable("the fetched CRL covers other certificates than the stored one: write it again if intended")
+        raise Unavailable(
+            "the fetched CRL covers other certificates than the stored CRL: to accept this, write crls/<name> again"
+        )
     if fetched_crl.last_update_utc < stored.last_update_utc:
         raise Unavailable("the fetched CRL is older than the stored one")
 

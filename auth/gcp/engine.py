@@ -61,8 +61,8 @@ _CONFIG: Mapping[str, Field] = {
         "Google API endpoints. api serves the signing keys, such as https://www.googleapis.com. compute is"
         " the Compute Engine API, such as https://compute.googleapis.com.",
         members={
-            "api": Text("Base URL that replaces the Google API's default endpoint. Logins need it."),
-            "compute": Text("Base URL that replaces the Google API's default endpoint."),
+            "api": Text("Base URL of the Google API that serves the JWT signing keys. Required for logins."),
+            "compute": Text("Base URL of the Compute Engine API, for checking bound_labels and bound_instance_groups."),
         },
     ),
     "credentials": JsonText(

@@ -17,10 +17,8 @@ from holdfast.core.plugin import Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 POLL: Mapping[str, Field] = {
-    "state": Text(
-        "The value of the same name from the oidc/auth_url step of this login.", required=True, bytes_max=8192
-    ),
-    "client_nonce": Text("The value of the same name from the oidc/auth_url step of this login."),
+    "state": Text("The state value that oidc/auth_url returned for this login.", required=True, bytes_max=8192),
+    "client_nonce": Text("The client_nonce that was sent to oidc/auth_url."),
 }
 _GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 _INTERVAL_S = 5

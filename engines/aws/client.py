@@ -215,7 +215,10 @@ def _merge_policies(documents: Collection[str]) -> str:
 
 
 def _call_sts(root: RootConfig, operation: str, until: Deadline, more: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Call STS at the configured endpoint, or at the first reachable fallback endpoint."""
+    """Call STS at the configured endpoint, or at the first reachable fallback endpoint.
+
+    more: the parameters of the STS operation.
+    """
     endpoints = [(root.sts_endpoint, root.sts_region or root.region)]
     endpoints += zip(root.sts_fallback_endpoints, root.sts_fallback_regions, strict=True)
     first_error: NothingDone | None = None

@@ -293,7 +293,9 @@ class AwsEngine:
             )
         arn = ctx.data["role_arn"] or (role.role_arns[0] if len(role.role_arns) == 1 else "")
         if kind == ASSUMED and arn not in role.role_arns:
-            raise InvalidArgument("role_arn must be one of the role's role_arns: name one", field="role_arn")
+            raise InvalidArgument(
+                "role_arn must be one of the role's role_arns: send the ARN of the IAM role to assume", field="role_arn"
+            )
         if role.mfa_serial_number and not ctx.data["mfa_code"]:
             raise InvalidArgument("mfa_code is missing: send the current code of the MFA device", field="mfa_code")
         if kind == ASSUMED:  # a federated user's name is its identity in resource policies, so callers cannot choose it

@@ -104,7 +104,10 @@ class Driver(Protocol):
 
 
 def report_open_sessions(privilege: str) -> HoldfastError:
-    """Log and return the error for a revoked user whose sessions are still open. privilege: what to grant."""
+    """Log and return the error for a revoked user whose sessions are still open.
+
+    privilege: the database privilege that the engine's own user needs to terminate them, such as pg_signal_backend.
+    """
     log.warning("database_sessions_not_terminated", needed_privilege=privilege)
     return FailedPrecondition(f"the user's open sessions cannot be terminated: grant {privilege} to the administrator")
 

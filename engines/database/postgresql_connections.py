@@ -135,7 +135,7 @@ def parse_url(target: Target, password: str) -> dict[str, Any]:
         raise InvalidArgument("connection_url names no host", field="connection_url")
     if used := [name for name in _FORBIDDEN_OPTIONS if name in parameters]:
         raise InvalidArgument(
-            f"connection_url must not contain {used[0]}: write the values themselves into the URL",
+            f"connection_url must not contain {used[0]}: put the connection settings in the URL, not in a file",
             field="connection_url",
         )
     if not re.fullmatch(r"[0-9]{1,9}", parameters.get("connect_timeout", "0")):

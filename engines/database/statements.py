@@ -54,7 +54,8 @@ def render_statements(texts: Sequence[str], values: Mapping[str, str], *, defaul
     """
     if not all(map(is_sql_safe, values.values())):
         raise InvalidArgument(
-            f"a name or password for a statement contains one of {' '.join(SQL_QUOTE_CHARACTERS)}: choose another"
+            f"a name or password for a statement contains one of {' '.join(SQL_QUOTE_CHARACTERS)}, which would"
+            " need quoting in SQL: use a value without these characters"
         )
     statements = []
     for text in decode_statements(texts) or ([default] if default else []):

@@ -105,11 +105,13 @@ class Accounts(Folder[Account]):
         return (
             *self.record_paths(
                 OperationSpec(
-                    self.write, "Create or update the entry. Omitted parameters keep their values.", _PARAMETERS[folder]
+                    self.write,
+                    "Create or update the roleset or static account. Omitted parameters keep their values.",
+                    _PARAMETERS[folder],
                 ),
                 _HELP[folder],
                 several="The names of the configured accounts.",
-                deletion="Delete the entry and the resources that were created for it.",
+                deletion="Delete the roleset or static account, and the Google Cloud resources created for it.",
             ),
             self.list_path(f"{folder}s", "The names of the configured accounts."),
             *(
@@ -125,7 +127,7 @@ class Accounts(Folder[Account]):
 
     def _token(self, path: str) -> PathSpec:
         operation = OperationSpec(
-            self.token, "Generate an access token or a service account key.", writes=True, in_turn=False
+            self.token, "Generate an OAuth access token for the service account.", writes=True, in_turn=False
         )
         return PathSpec(
             path,
@@ -136,7 +138,7 @@ class Accounts(Folder[Account]):
 
     def _key(self, path: str) -> PathSpec:
         operation = OperationSpec(
-            self.key, "Generate an access token or a service account key.", KEY_PARAMETERS, writes=True, in_turn=False
+            self.key, "Generate a leased key for the service account.", KEY_PARAMETERS, writes=True, in_turn=False
         )
         return PathSpec(
             path,

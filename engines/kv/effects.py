@@ -143,7 +143,10 @@ def metadata_changes(ctx: HandlerContext, secret: Secret | None) -> list[Effect]
 
 
 async def authorize_metadata_changes(ctx: HandlerContext, secret: Secret | None, advice: str = "") -> None:
-    """Raise PermissionDenied unless the caller may change the settings and tags that the request changes."""
+    """Raise PermissionDenied unless the caller may change the settings and tags that the request changes.
+
+    secret: None if it does not exist yet. advice: a hint to add to the error message.
+    """
     for effect in metadata_changes(ctx, secret):
         sent = _metadata_parameters(ctx)
         await ctx.authorize(

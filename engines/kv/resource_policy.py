@@ -30,7 +30,7 @@ async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -
     if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
         statements = parse_statements(text.decode())
         if any(denies(statements, action, ctx.caller) for action in _actions(ctx, secret)):
-            raise PermissionDenied("permission denied: the secret's resource policy denies this")
+            raise PermissionDenied("permission denied: the secret's resource policy denies this request")
 
 
 async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: Effect) -> None:

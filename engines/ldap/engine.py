@@ -62,7 +62,8 @@ _SINCE_0_3: Mapping[str, Field] = {
     "ttl": Duration("The default TTL of dynamic accounts whose role has no default_ttl.", default=0),
     "max_ttl": Duration("The maximum TTL of all dynamic accounts and check-outs.", default=0),
     "credential_type": Text(
-        "For the racf schema: phrase always sets racfPassPhrase; password sets it only for over 8 characters.",
+        "For the racf schema: phrase always stores new passwords in racfPassPhrase; password does so only for"
+        " passwords longer than 8 characters.",
         choices=("password", "phrase"),
         default="password",
     ),

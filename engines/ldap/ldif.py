@@ -84,6 +84,7 @@ def render(entries: Sequence[Entry], facts: usernames.TemplateData, member: str)
 
     A DN must not contain the password, which would need escaping and be publicly visible. It must not contain a random
     or changing value either, because the entry could not be found again.
+    facts: the values for the templates. member: the name of the LDIF parameter, for error messages.
     """
 
     def refuse_random(_: int) -> NoReturn:

@@ -153,7 +153,10 @@ class Libraries(Folder[Library]):
     async def _check_available(
         self, ctx: HandlerContext, view: StorageView, existing: Sequence[str], accounts: Sequence[str]
     ) -> None:
-        """Raise the errors of `_store` without writing, so that no password changes for a write that is rejected."""
+        """Check that accounts can be added to or removed from the library, before any password is changed.
+
+        existing, accounts: the library's account names before and after the write.
+        """
         for account in sorted({*existing} ^ {*accounts}):
             await check_unmanaged(view, account.casefold(), f"{LIBRARY}/{ctx.fields['name']}")
             await _check_checked_in(view, account)

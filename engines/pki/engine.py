@@ -219,7 +219,9 @@ _PUBLIC = (
     _default_issuer("crl", reading.crl_der, "The default issuer's CRL, in DER."),
     _default_issuer("crl/pem", reading.crl_pem, "The default issuer's CRL, in PEM."),
     _default_issuer(
-        "crl/delta", reading.delta_der, "The issuer's delta CRL, in DER: revocations since the last complete CRL."
+        "crl/delta",
+        reading.delta_der,
+        "The default issuer's delta CRL, in DER: revocations since the last complete CRL.",
     ),
     _default_issuer("crl/delta/pem", reading.delta_pem, "The default issuer's delta CRL, in PEM."),
     _public("cert/ca", reading.ca_as_certificate, "The default issuer's certificate, in JSON."),
@@ -278,25 +280,33 @@ _CERTIFICATES = (
     _path("issuer/{issuer}/sign/{role}", "Signs CSRs with a specific issuer.", update=_SIGN),
     _path("sign-verbatim", "Signs CSRs verbatim.", update=_VERBATIM),
     _path("sign-verbatim/{role}", "Signs CSRs verbatim, with the TTL of a role.", update=_VERBATIM),
-    _path("issuer/{issuer}/sign-verbatim", "Signs CSRs verbatim.", update=_VERBATIM),
-    _path("issuer/{issuer}/sign-verbatim/{role}", "Signs CSRs verbatim, with the TTL of a role.", update=_VERBATIM),
+    _path("issuer/{issuer}/sign-verbatim", "Signs CSRs verbatim with a specific issuer.", update=_VERBATIM),
+    _path(
+        "issuer/{issuer}/sign-verbatim/{role}",
+        "Signs CSRs verbatim with a specific issuer and the TTL of a role.",
+        update=_VERBATIM,
+    ),
     _path(
         "revoke", "Revokes certificates.", update=_signing(revoking.revoke, "Revoke a certificate.", revoking.REVOKE)
     ),
     _path(
         "revoke-with-key",
         "Revokes a certificate for a caller who has its private key.",
-        update=_signing(revoking.revoke_with_key, "Revoke a certificate.", revoking.REVOKE_WITH_KEY),
+        update=_signing(
+            revoking.revoke_with_key,
+            "Revoke a certificate, using its private key as proof of possession.",
+            revoking.REVOKE_WITH_KEY,
+        ),
     ),
     _path(
         "certs",
         "The stored certificates.",
-        list=OperationSpec(reading.certificates, "List the certificates' serial numbers.", PAGING),
+        list=OperationSpec(reading.certificates, "List the serial numbers of the stored certificates.", PAGING),
     ),
     _path(
         "certs/revoked",
         "The revoked certificates.",
-        list=OperationSpec(revoking.list_revoked, "List the certificates' serial numbers."),
+        list=OperationSpec(revoking.list_revoked, "List the serial numbers of the revoked certificates."),
     ),
     *ROLES.record_paths(
         _update(_write_role, "Create or replace a role.", role.ROLE_FIELDS),
@@ -353,9 +363,15 @@ _AUTHORITIES = (
     _path(
         "issuer/{issuer}/sign-revocation-list",
         "Signs CRLs whose entries the caller supplies.",
-        update=_stateless_signing(crl_signing.sign_revocation_list, "Sign a CRL.", crl_signing.SIGN),
+        update=_stateless_signing(
+            crl_signing.sign_revocation_list, "Sign a CRL with the entries in the request.", crl_signing.SIGN
+        ),
     ),
-    _path("issuer/{issuer}/revoke", "Revokes an issuer.", update=_update(revoking.revoke_issuer, "Revoke the issuer.")),
+    _path(
+        "issuer/{issuer}/revoke",
+        "Revokes an issuer.",
+        update=_update(revoking.revoke_issuer, "Revoke the issuer, so that it issues no more certificates."),
+    ),
     _path(
         "issuer/{issuer}",
         "An issuer and its settings.",
@@ -367,7 +383,7 @@ _AUTHORITIES = (
     _path(
         "keys",
         "The private keys of the mount's issuers.",
-        list=OperationSpec(issuers.list_keys, "List the issuers' private keys."),
+        list=OperationSpec(issuers.list_keys, "List the ids and names of the issuers' private keys."),
     ),
     _path(
         "keys/generate/{kind}",

@@ -136,7 +136,7 @@ async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
     data = {**ctx.data, "after": ctx.data["after"].replace("-", ":")}  # serial numbers are accepted in both forms
     page = await select_page(msgspec.structs.replace(ctx, data=data), serials, presorted=True)
     if not page.keys:
-        raise NotFound("there are no certificates")
+        raise NotFound("no stored certificates were found in this mount")
     return Response(data={"keys": page.keys}, warnings=page.warnings)
 
 

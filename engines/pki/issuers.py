@@ -152,7 +152,7 @@ async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
 async def list_issuers(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     index = await records.load_index(view)
     if not index.issuers:
-        raise NotFound("there are no issuers")
+        raise NotFound("this mount has no issuers")
     info = {
         issuer_id: {
             "issuer_name": entry.name,
@@ -168,7 +168,7 @@ async def list_issuers(ctx: HandlerContext, view: StorageView) -> Response:  # n
 async def list_keys(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     index = await records.load_index(view)
     if not index.keys:
-        raise NotFound("there are no keys")
+        raise NotFound("this mount has no keys")
     info = {key_id: {"key_name": entry.name, "is_default": key_id == index.key} for key_id, entry in index.keys.items()}
     return Response(data={"keys": sorted(info), "key_info": info})
 

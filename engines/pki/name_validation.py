@@ -25,7 +25,7 @@ NAME_FIELDS: Mapping[str, Field] = {
     "common_name": Text("The common name: the host name or email address that the certificate is for."),
     "alt_names": Texts("DNS and email subject alternative names."),
     "ip_sans": Texts("IP subject alternative names."),
-    "uri_sans": Texts("URIs."),
+    "uri_sans": Texts("URI subject alternative names."),
     "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT."),
     "exclude_cn_from_sans": Boolean("Do not add the common name to the subject alternative names.", default=False),
     "serial_number": Text("The serialNumber attribute of the subject, such as a device's serial number."),
@@ -199,7 +199,7 @@ def _allowed(role: Role, name: str, caller: Caller) -> bool:
 def _matches_domain(role: Role, domains: Sequence[str], name: str, base: str, *, bare: bool, wild: bool) -> bool:
     """Return whether a name is one of `domains` (if `bare`) or a subdomain that the role allows.
 
-    base: the host part of the name, without a wildcard label.
+    base: the host part of the name, without a wildcard label. wild: whether the name has a wildcard label.
     """
     if bare and (name in domains or (not wild and base in domains)):
         return True

@@ -196,7 +196,13 @@ def _build_crl(
     private: bytes,
     algorithm: str,
 ) -> bytes:
-    """Build and sign a CRL. `base` is the base CRL number for a delta CRL, or -1 for a complete CRL."""
+    """Build and sign a CRL.
+
+    taken: the revoked certificates, as (serial number, revocation time, expiry).
+    begins, ends: the CRL's validity period, as Unix times. number: the CRL number.
+    base: the base CRL number for a delta CRL, or -1 for a complete CRL.
+    issuer, private: the CA's certificate and private key.
+    """
     template = CrlTemplate(
         entries=tuple(CrlEntry(int.from_bytes(serial), revoked_at) for serial, revoked_at, _ in taken),
         this_update=begins - CLOCK_SKEW_S,

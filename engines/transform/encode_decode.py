@@ -43,7 +43,7 @@ _YIELD_EVERY = 10
 
 _TRANSFORMATION = Text("The name of the transformation. Required if the role has several.")
 _TWEAK = Base64("The tweak for format-preserving encryption: 7 bytes in base64.")
-_EXPIRATION = Text('The token\'s expiration time, such as 2027-01-31T00:00:00Z, or "any".')
+_EXPIRATION = Text('Find only tokens with this expiration time, such as 2027-01-31T00:00:00Z, or "any" for all tokens.')
 
 ENCODE: Mapping[str, Field] = {
     "value": Text("The value to encode.", bytes_max=_VALUE_BYTES_MAX, secret=True),
@@ -59,7 +59,11 @@ DECODE: Mapping[str, Field] = {
     "tweak": _TWEAK,
 }
 TOKEN: Mapping[str, Field] = {
-    "value": Text("A token or a plaintext value, depending on the operation.", bytes_max=_VALUE_BYTES_MAX, secret=True),
+    "value": Text(
+        "The token (for validate/ and metadata/) or the plaintext value (for tokenized/ and tokens/).",
+        bytes_max=_VALUE_BYTES_MAX,
+        secret=True,
+    ),
     "transformation": _TRANSFORMATION,
 }
 FIND: Mapping[str, Field] = {

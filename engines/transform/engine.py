@@ -157,11 +157,7 @@ class TransformEngine:
             _path(
                 "transformations",
                 "The configured transformations: format-preserving encryption, masking and tokenization.",
-                {
-                    Operation.LIST: OperationSpec(
-                        _list, "List the names of the roles, transformations, templates or alphabets."
-                    )
-                },
+                {Operation.LIST: OperationSpec(_list, "List the names of the transformations.")},
             ),
             *(_transformation_type_path(kind) for kind in KINDS),
             _role_endpoint("encode/{role}", "Encrypts, masks or tokenizes values.", coding.encode, coding.ENCODE),
@@ -232,17 +228,13 @@ def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec
 
 def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -> tuple[PathSpec, PathSpec]:
     entry_operations = {
-        Operation.READ: OperationSpec(_read, "Read the role, transformation, template or alphabet."),
+        Operation.READ: OperationSpec(_read, f"Read the {folder}."),
         Operation.UPDATE: OperationSpec(
-            write, "Create or update the entry. Omitted parameters keep their values.", members
+            write, f"Create or update the {folder}. Omitted parameters keep their values.", members
         ),
-        Operation.DELETE: OperationSpec(_delete, "Delete the role, transformation, template or alphabet."),
+        Operation.DELETE: OperationSpec(_delete, f"Delete the {folder}."),
     }
-    list_operations = {
-        Operation.LIST: OperationSpec(
-            _list, "List the names of the roles, transformations, templates or alphabets.", {"filter": _FILTER}
-        )
-    }
+    list_operations = {Operation.LIST: OperationSpec(_list, f"List the names of the {folder}s.", {"filter": _FILTER})}
     return _path(folder, help_, list_operations), _path(f"{folder}/{{name...}}", help_, entry_operations)
 
 
@@ -251,7 +243,7 @@ def _transformation_type_path(kind: str) -> PathSpec:
         return await _write_transformation(msgspec.structs.replace(ctx, data={**ctx.data, "type": kind}), view)
 
     update = OperationSpec(
-        write, "Create or update the entry. Omitted parameters keep their values.", _PARAMETERS[kind]
+        write, f"Create or update the {kind} transformation. Omitted parameters keep their values.", _PARAMETERS[kind]
     )
     return _path(f"transformations/{kind}/{{name}}", f"Transformations of the type {kind}.", {Operation.UPDATE: update})
 
@@ -276,7 +268,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     folder = ctx.path.removesuffix("s") if ctx.path == "transformations" else ctx.path
     names = [*sorted(_KINDS[folder][1]), *await all_names(view, folder)]
     if not names:
-        raise NotFound("no entries exist")
+        raise NotFound(f"no {folder}s exist in this mount")
     return Response(data={"keys": [name for name in names if matches(ctx.data.get("filter", "*"), name)]})
 
 
@@ -285,7 +277,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     kind, builtin = _KINDS[folder]
     record = builtin.get(name) or await find(view, ctx.path, kind)
     if record is None:
-        raise NotFound("no entry with this name exists")
+        raise NotFound(f"no {folder} with this name exists")
     response = msgspec.structs.asdict(record)
     del response["format"]
     if isinstance(record, Transformation):

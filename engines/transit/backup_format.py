@@ -128,10 +128,10 @@ def decode_backup(text: str, key_id: str) -> tuple[str, Key, dict[int, Material]
 def _decode_policy(policy: Mapping[str, Any], archive: list[Any], key_id: str) -> tuple[str, Key, dict[int, Material]]:
     kind = TYPES.get(_TYPE_NAMES.get(policy["type"], policy["type"]))
     if kind is None:
-        raise InvalidArgument("its key type is not supported")
+        raise InvalidArgument("the key type is not supported")
     if policy["derived"] and policy["kdf"] != _HKDF:
         raise InvalidArgument(
-            "it uses the key derivation of Vault 0.2: rotate the key in Vault and rewrap its ciphertexts"
+            "the key uses the key derivation of Vault 0.2: rotate the key in Vault and rewrap its ciphertexts"
         )
     oldest = policy["min_available_version"]
     entries = dict(enumerate(archive, oldest)) | {int(number): entry for number, entry in policy["keys"].items()}
@@ -215,12 +215,12 @@ def _decode_version(kind: KeyType, policy: Mapping[str, Any], entry: Mapping[str
         convergent = entry.get("convergent_version") or policy["convergent_version"]
         if convergent not in (2, CONVERGENT):
             raise InvalidArgument(
-                "it uses the convergent nonces of Vault 0.6.1: rotate the key in Vault and rewrap its ciphertexts"
+                "the key uses the convergent nonces of Vault 0.6.1: rotate the key in Vault and rewrap its ciphertexts"
             )
     secret, public = _decode_key_pair(kind, entry)
     hmac_key = base64.b64decode(entry["hmac_key"] or "", validate=True)
     if kind.family is not Family.HMAC and len(hmac_key) < HMAC_BYTES_MIN:
-        raise InvalidArgument("a version has no HMAC key")
+        raise InvalidArgument("a key version has no HMAC key")
     chain = tuple(base64.b64decode(certificate, validate=True) for certificate in entry.get("certificate_chain") or ())
     chain_pem(chain)  # raises for an invalid certificate
     version = Version(

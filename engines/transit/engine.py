@@ -165,13 +165,13 @@ _PATHS: tuple[PathSpec, ...] = (
                 version_handlers.list_keys, "List the keys, each with its latest version.", version_handlers.LIST_KEYS
             )
         },
-        "The keys with their attributes.",
+        "The keys, each with the attributes of its latest version, such as its allowed operations.",
     ),
     PathSpec(
         "versions/{name}/{version}",
         {
             Operation.READ: OperationSpec(
-                version_handlers.read, "Read the attributes and the public key, without secret key material."
+                version_handlers.read, "Read the key version's attributes and public key, without secret key material."
             ),
             **_write_operation(
                 version_handlers.update,
@@ -191,7 +191,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "deleted/{name}",
         {
             Operation.READ: OperationSpec(
-                recovery.read, "Read the attributes and the public key, without secret key material."
+                recovery.read, "Read the deleted key's attributes and public key, without secret key material."
             ),
             Operation.DELETE: OperationSpec(recovery.purge, "Permanently remove the deleted key."),
         },
@@ -247,11 +247,26 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
     hmac = _read_only_operation(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)
     return (
         PathSpec("sign/{name}", sign, "Signs data with a key.", captures=_NAME),
-        PathSpec("sign/{name}/{algorithm}", sign, "Signs data with a key.", captures=_ALGORITHM),
+        PathSpec(
+            "sign/{name}/{algorithm}",
+            sign,
+            "Signs data with a key, using the hash algorithm in the path.",
+            captures=_ALGORITHM,
+        ),
         PathSpec("verify/{name}", verify, "Verifies signatures and HMACs.", captures=_NAME),
-        PathSpec("verify/{name}/{algorithm}", verify, "Verifies signatures and HMACs.", captures=_ALGORITHM),
+        PathSpec(
+            "verify/{name}/{algorithm}",
+            verify,
+            "Verifies signatures and HMACs, using the hash algorithm in the path.",
+            captures=_ALGORITHM,
+        ),
         PathSpec("hmac/{name}", hmac, "Computes HMACs.", captures=_NAME),
-        PathSpec("hmac/{name}/{algorithm}", hmac, "Computes HMACs.", captures=_ALGORITHM),
+        PathSpec(
+            "hmac/{name}/{algorithm}",
+            hmac,
+            "Computes HMACs, using the hash algorithm in the path.",
+            captures=_ALGORITHM,
+        ),
         PathSpec(
             "versions/{name}",
             {

@@ -196,7 +196,10 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return version
 
     def check_readable(self, version: int, field: str) -> None:
-        """Raise InvalidArgument unless the version may be used to decrypt or verify."""
+        """Raise InvalidArgument unless the version may be used to decrypt or verify.
+
+        field: the parameter whose prefix names the version, such as ciphertext, for the error message.
+        """
         if version > self.latest:
             raise InvalidArgument(
                 f"invalid {field}: version is too new: it may belong to another key",

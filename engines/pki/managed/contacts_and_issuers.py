@@ -49,7 +49,7 @@ async def delete_contacts(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def issuers(ctx: HandlerContext, view: StorageView) -> Response:
-    """List the issuer names and their settings."""
+    """List the named issuers and their settings."""
     names, warnings = await names_in(ctx, view, ISSUERS)
     by_name = {name: await records.find(view, f"{ISSUERS}/{name}", NamedIssuer) async for name in paced(names)}
     info = {name: _issuer_to_response(name, issuer) for name, issuer in by_name.items() if issuer is not None}
@@ -57,12 +57,12 @@ async def issuers(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def read_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Return the settings of an issuer name."""
+    """Return a named issuer's PKI role and settings."""
     return Response(data=_issuer_to_response(ctx.fields["name"], await _load(ctx, view)))
 
 
 async def write_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Create or update an issuer name. The caller must be allowed to issue with its role."""
+    """Create or update a named issuer. The caller must be allowed to issue with its role."""
     name, data = ctx.fields["name"], ctx.data
     before = await records.find(view, f"{ISSUERS}/{name}", NamedIssuer)
     role = data["role"] or (before.role if before else name)

@@ -39,7 +39,7 @@ POLICY: Mapping[str, Field] = {
     "subject": Text("The subject, such as CN=www.example.com, O=Example.", default=None),
     "alt_names": Texts("DNS and email subject alternative names.", default=None),
     "ip_sans": Texts("IP subject alternative names.", default=None),
-    "uri_sans": Texts("URIs.", default=None),
+    "uri_sans": Texts("URI subject alternative names.", default=None),
     "other_sans": Texts("Other subject alternative names, as OID;UTF8:TEXT.", default=None),
     "key_type": Text("The type of the key.", choices=("rsa", "ec"), default=None),
     "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", maximum=BITS_MAX),

@@ -79,7 +79,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "keys/{name}",
             "The key of a managed certificate.",
-            list=OperationSpec(key_use.list_key_versions, "List the certificate's versions.", _LIST_VERSIONS),
+            list=OperationSpec(key_use.list_key_versions, "List the key of each certificate version.", _LIST_VERSIONS),
         ),
         _path(
             "keys/{name}/{version}",
@@ -107,7 +107,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         ),
         _path(
             "pending/{name}",
-            "The latest request to create a version.",
+            "The latest request to create a version of a managed certificate.",
             read=OperationSpec(handlers.read_pending, "Read the pending certificate request and its CSR."),
             update=OperationSpec(handlers.cancel, "Cancel the pending certificate request."),
             delete=OperationSpec(handlers.delete_pending, "Delete the pending certificate request."),
@@ -127,7 +127,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         _path(
             "deleted/{name}",
             "A deleted certificate.",
-            read=OperationSpec(recovery.read, "Read the certificate, without its private key."),
+            read=OperationSpec(recovery.read, "Read the soft-deleted certificate, without its private key."),
             delete=OperationSpec(recovery.purge, "Permanently remove the deleted certificate."),
         ),
         _path(
@@ -142,7 +142,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         ),
         _path(
             "restore",
-            "Restores a certificate.",
+            "Restores a managed certificate from a backup.",
             update=OperationSpec(recovery.restore, "Restore a certificate from a backup.", recovery.RESTORE),
         ),
         _path(
@@ -156,15 +156,17 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
         ),
         _path(
             "issuers",
-            "The issuer names that certificate policies use for roles.",
-            list=OperationSpec(register.issuers, "List the issuer names.", PAGING),
+            "The named issuers that the policies of managed certificates can select.",
+            list=OperationSpec(register.issuers, "List the named issuers, each of which maps to a PKI role.", PAGING),
         ),
         _path(
             "issuers/{name}",
-            "An issuer name that maps to a role.",
+            "A named issuer: maps the issuer in a managed certificate's policy to the PKI role that signs.",
             captures=_ISSUER,
-            read=OperationSpec(register.read_issuer, "Read the issuer name's settings."),
-            update=OperationSpec(register.write_issuer, "Create or update the issuer name.", ISSUER),
-            delete=OperationSpec(register.delete_issuer, "Delete the issuer name."),
+            read=OperationSpec(register.read_issuer, "Read the named issuer's PKI role and settings."),
+            update=OperationSpec(
+                register.write_issuer, "Create or update a named issuer, which maps to a PKI role.", ISSUER
+            ),
+            delete=OperationSpec(register.delete_issuer, "Delete the named issuer, but not its PKI role."),
         ),
     )

@@ -49,7 +49,7 @@ def save(view: StorageView, name: str, before: ManagedCertificate | None, after:
 
 
 def save_key(view: StorageView, managed: ManagedCertificate, number: int, private: bytes, kind: str) -> None:
-    """Store the private key of a version. Number 0 is the pending version."""
+    """Store the private key of a version. Number 0 is the pending version. `kind` is the key type."""
     records.save(view, f"{KEYS}/{managed.id}/{number}", Key(private=private, type=kind))
 
 
