@@ -304,7 +304,7 @@ TARGETS = (
                 b"dn: cn=b\r\nchangetype: modify\nadd: member\nmember: c\n-\ndelete: d\n\ndn: c\nchangetype: delete\n"
             ),
         ),
-        8,
+        9,
         (Shape(b"dn: a", b" ", b"b\nchangetype: delete"), Shape(b"dn: a\nchangetype: modify\nadd: b\n", b"b: c\n")),
     ),
     Target(
