@@ -130,6 +130,8 @@ def _extra_objects(target: Target, inventory: Inventory) -> Iterator[Entry]:
             name = f"{listing.prefix}{key}"
             if inventory.excludes(name.rstrip("/")):
                 continue
+            if listing.kind == "mount" and target.is_empty_kv_mount(name):
+                continue  # such as the `secret/` of a new cluster
             if listing.removable:
                 yield _attempt(listing.kind, name, partial(target.remove, f"{listing.path}/{key}"))
             else:

@@ -114,6 +114,13 @@ class Target:
             keys = self._list(listing.path)
         return sorted(set(keys) - {self._ids.get(name, name) for name in listing.names})
 
+    def is_empty_kv_mount(self, path: str) -> bool:
+        """Return whether a path, which has a trailing slash, is a KV mount without secrets."""
+        try:
+            return self._find_mount(path) == path and next(self.secret_paths(path), None) is None
+        except (FailedPrecondition, PermissionDenied):  # another engine, or one that the token cannot list
+            return False
+
     def secret_paths(self, folder: str) -> Iterator[str]:
         """Yield the paths of all secrets below a folder, which has a trailing slash."""
         if self._known_mount(folder):

@@ -291,6 +291,10 @@ def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vau
         put(vault, f"auth/userpass/users/{name}", password="first password", token_policies="web")
     for path in ("gone/a", "history", "history", "history"):
         put(vault, f"secret/data/{path}", data={"a": "b"})
+    put(vault, "sys/auth/approle", type="approle")
+    put(vault, "auth/approle/role/web", token_policies="web")
+    put(vault, "identity/entity", name="amy", policies=["web"], metadata={"team": "web"})
+    moving("secrets enable -path=unused kv")
     moving("migrate vault", **vault.environment)
     moving("kv put secret/local a=b")
     vault.client.delete("secret/metadata/gone/a")
@@ -299,6 +303,8 @@ def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vau
     put(vault, "secret/delete/history", versions=[2])
     put(vault, "secret/data/history", data={"a": "c"})
     put(vault, "auth/userpass/users/amy", token_policies=[])
+    put(vault, "auth/approle/role/web", token_policies=[])
+    put(vault, "identity/entity/name/amy", policies=[], metadata={}, disabled=True)
 
     def run(flags: str, code: int) -> dict[str, str]:
         ended = moving.run(f"-format=json migrate vault -exclude=secret/local {flags}", **vault.environment)
@@ -306,10 +312,13 @@ def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vau
         return outcomes(ended.json)
 
     gone, amy = ("secret/gone/a", "secret/history", "auth/userpass/users/bob"), "auth/userpass/users/amy"
-    assert run("", 2) == dict.fromkeys(gone, "extra") | {amy: "differs"}
+    changed = (amy, "auth/approle/role/web", "identity/entity/name/amy")
+    assert run("", 2) == dict.fromkeys(gone, "extra") | dict.fromkeys(changed, "differs")
     planned = run("-prune -overwrite -dry-run", 0)
     moving("kv get secret/gone/a")
-    assert run("-prune -overwrite", 0) == planned == dict.fromkeys(gone, "removed") | {amy: "overwritten"}
+    assert (
+        run("-prune -overwrite", 0) == planned == dict.fromkeys(gone, "removed") | dict.fromkeys(changed, "overwritten")
+    )
     assert run("", 0) == {}
     moving("kv get secret/gone/a", code=2)
     moving("read auth/userpass/users/bob", code=2)
@@ -318,6 +327,9 @@ def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vau
     versions = moving.json("read secret/metadata/history")["data"]["versions"].values()
     states = [(version["destroyed"], bool(version["deletion_time"])) for version in versions]
     assert states == [(True, False), (False, True), (False, False), (False, False)]
+    moving("kv put unused/a n=1")
+    assert run("-prune", 2) == {"unused/": "extra"}
+    moving("kv get unused/a")
 
 
 def test_a_run_that_was_killed_goes_on(running: Running, moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
