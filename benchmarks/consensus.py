@@ -97,12 +97,20 @@ class Results:
     show_default=True,
     help="The number of writers and readers in the concurrent runs.",
 )
-@click.option("-value-bytes", "--value-bytes", default=256, show_default=True, help="Size of a written value.")
+@click.option(
+    "-value-bytes", "--value-bytes", default=256, show_default=True, help="The size of each written value, in bytes."
+)
 @click.option("-kills", "--kills", default=10, show_default=True, help="How many times the leader is killed.")
 @click.option(
     "-foreground", "--foreground", default=8, show_default=True, help="The number of writers while a snapshot is sent."
 )
-@click.option("-state-mib", "--state-mib", default=64, show_default=True, help="Size of the snapshot's state.")
+@click.option(
+    "-state-mib",
+    "--state-mib",
+    default=64,
+    show_default=True,
+    help="The size of the state that is sent as a snapshot, in MiB.",
+)
 @click.option("-snapshots", "--snapshots", default=3, show_default=True, help="How many snapshots are sent.")
 @click.option(
     "-directory",
@@ -143,7 +151,10 @@ def measure(folder: Path, plan: Plan) -> tuple[Machine, Results]:
 
 
 def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Sequence[Figures]) -> list[Target]:
-    """Pair each benchmark result with its performance target, if it has one."""
+    """Pair each benchmark result with its performance target, if it has one.
+
+    around: the write runs without and during a snapshot transfer.
+    """
     sequential, concurrent, read = runs[0], runs[1], runs[2]
     without, during = around
     return [

@@ -54,19 +54,19 @@ class Worker:
         self.started_at_s = time.monotonic()
 
     def ask(self, do: str, **order: float | str) -> dict[str, Any]:
-        """Send a command and wait for its response."""
+        """Send the command named `do`, with the parameters `order`, to the worker and wait for its response."""
         self.send(do, **order)
         return self.receive(float(order.get("seconds", 0.0)))
 
     def send(self, do: str, **order: float | str) -> None:
-        """Send a command. Read the response with `receive`."""
+        """Send the command named `do`, with the parameters `order`. Read the response with `receive`."""
         assert self._process is not None
         assert self._process.stdin is not None
         self._process.stdin.write(json.dumps({"do": do, **order}).encode() + b"\n")
         self._process.stdin.flush()
 
     def receive(self, seconds: float = 0.0) -> dict[str, Any]:
-        """Return the next response. Raises WorkerLost."""
+        """Return the next response. seconds: extends the timeout for a long command. Raises WorkerLost."""
         process = self._process
         assert process is not None
         assert process.stdout is not None

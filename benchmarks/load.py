@@ -92,7 +92,10 @@ class _Run:
         return self._connections[number].concurrency_max - len(self._in_flight[number])
 
     def send(self, number: int, due_ns: int) -> bool:
-        """Queue the next request on a connection. Return False if no requests are left."""
+        """Queue the next request on the connection with file descriptor `number`. Return False if none is left.
+
+        due_ns: the time from which the request's latency is measured.
+        """
         call = next(self._calls, None)
         if call is None:
             return False
@@ -121,7 +124,9 @@ class _Run:
         return [number for number in readable if number in self._connections]
 
     def take(self, number: int) -> int:
-        """Record the available responses and return how many operations finished. Call `flush` afterwards."""
+        """Record the responses available on the connection with file descriptor `number`, and return how many
+        operations finished. Call `flush` afterwards.
+        """
         try:
             answers = self._connections[number].receive()
         except ConnectionLost as lost:

@@ -41,7 +41,7 @@ CallerResults = tuple[list[float], int]
     show_default=True,
     help="The number of concurrent callers. A second run uses four times as many.",
 )
-@click.option("--seconds", default=8.0, show_default=True, help="Length of each run.")
+@click.option("--seconds", default=8.0, show_default=True, help="The duration of each run, in seconds.")
 @click.option("--timeout", default=30.0, show_default=True, help="The callers' timeout in seconds.")
 def overload(clients: int, seconds: float, timeout: float) -> None:
     """Measure goodput, a bystander's latency and a node's in-flight requests at 1 and 4 times the load.

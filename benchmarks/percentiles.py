@@ -33,7 +33,7 @@ def figures(name: str, latencies_s: Sequence[float], failures: int, wall_s: floa
 
 
 def table(rows: Sequence[Figures]) -> str:
-    """Format the rows as a text table."""
+    """Format the latencies and throughput of benchmark runs as a text table."""
     lines = [f"{'run':<34}{'ops':>8}{'failed':>8}{'p50 ms':>9}{'p95 ms':>9}{'p99 ms':>9}{'ops/s':>9}"]
     lines += [
         f"{row.name:<34}{row.operations:>8}{row.failures:>8}"
@@ -60,7 +60,7 @@ class Target:
 
 
 def targets_table(targets: Sequence[Target]) -> str:
-    """Format the rows as a text table."""
+    """Format the measured values and their performance targets as a text table."""
     lines = [f"{'target':<52}{'measured':>12}{'target':>10}{'reached':>9}"]
     lines += [f"{t.name:<52}{t.measured:>12.2f}{t.target:>10.2f}{t.ratio:>8.2f}x" for t in targets]
     return "\n".join(lines)

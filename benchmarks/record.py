@@ -95,7 +95,7 @@ class Series:
 
     @property
     def operations(self) -> int:
-        """The workload's measurements, accumulated over all its rounds."""
+        """The number of successful operations in all rounds."""
         return sum(round_.done.operations for round_ in self.rounds)
 
     @property
@@ -105,7 +105,7 @@ class Series:
 
     @property
     def latencies(self) -> Histogram:
-        """The workload's measurements, accumulated over all its rounds."""
+        """The latency histogram of all rounds together."""
         return sum((round_.done.latencies for round_ in self.rounds), Histogram())
 
     @property
@@ -168,7 +168,10 @@ class Comparison:
         ]
 
     def cpu_ratios(self, one: Series, other: Series, *, without_rest: bool = False) -> list[float]:
-        """Return the ratio of CPU time per operation, `one` to `other`, for each pair of corresponding rounds."""
+        """Return the ratio of CPU time per operation, `one` to `other`, for each pair of corresponding rounds.
+
+        without_rest: subtract each server's idle CPU usage first.
+        """
         left, right = (self.at_rest(each.server) if without_rest else 0.0 for each in (one, other))
         pairs = zip(one.rounds, other.rounds, strict=True)
         both = ((mine.cpu_us(left), theirs.cpu_us(right)) for mine, theirs in pairs)

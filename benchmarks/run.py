@@ -99,7 +99,7 @@ def start(text: str, folder: Path, nodes: int, environment: Mapping[str, str] = 
 @click.option("--server", "specs", multiple=True, default=["holdfast"], show_default=True, metavar="SERVER", help=FORMS)
 @click.option("--nodes", default=3, show_default=True, help="The number of nodes in each cluster that is started.")
 @click.option("--rounds", default=5, show_default=True, help="The number of rounds per server.")
-@click.option("--seconds", default=2.0, show_default=True, help="Length of a round.")
+@click.option("--seconds", default=2.0, show_default=True, help="The duration of each round, in seconds.")
 @click.option(
     "--warm-up",
     "warm_up_s",

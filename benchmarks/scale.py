@@ -80,7 +80,12 @@ _IDLE_S, _IDLE_CPU, _REST_S_MAX = 3, 0.15, 600
     "--secrets", default=FIRST, show_default=True, type=click.IntRange(FIRST), help="The final number of secrets."
 )
 @click.option("--nodes", default=3, show_default=True, help="The number of nodes in the cluster.")
-@click.option("--seconds", default=3.0, show_default=True, help="Length of each of three rounds of get, put and list.")
+@click.option(
+    "--seconds",
+    default=3.0,
+    show_default=True,
+    help="The duration in seconds of each of the three rounds of get, put and list.",
+)
 @click.option(
     "--in-flight",
     default=16,

@@ -54,7 +54,9 @@ class Stall:
 
 
 @click.command("stalls")
-@click.option("--nodes", default=3, show_default=True, type=click.IntRange(1), help="Size of the cluster.")
+@click.option(
+    "--nodes", default=3, show_default=True, type=click.IntRange(1), help="The number of nodes in the cluster."
+)
 @click.option(
     "--rounds",
     default=3,

@@ -64,11 +64,11 @@ class Target:
     def __post_init__(self) -> None:
         figures = {SCALE: _SCALE_FIGURES, REST: ("busiest_ms",), WHOLE_RUN: RUN_FIGURES}
         if self.suite not in ("", FLEET):
-            raise ValueError(f"{self.name}: there is no suite {self.suite}")
+            raise ValueError(f"target {self.name}: unknown benchmark suite {self.suite}")
         if self.figure not in figures.get(self.workload, _FIGURES):
-            raise ValueError(f"{self.name}: there is no figure {self.figure}")
+            raise ValueError(f"target {self.name}: unknown figure {self.figure}")
         if (self.at_most is None) + (self.at_least is None) + (not self.beside) != 2:
-            raise ValueError(f"{self.name}: give one of at_most, at_least and beside")
+            raise ValueError(f"target {self.name}: set exactly one of at_most, at_least and beside")
 
 
 @dataclass(frozen=True)

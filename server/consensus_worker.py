@@ -91,7 +91,7 @@ class Worker:
             return {"acknowledged_at_s": await self._probe(order.seconds, order.gone)}
         if order.do == "events":
             return {"events": self._events}
-        raise ValueError(f"no such order: {order.do}")
+        raise ValueError(f"unknown benchmark command: {order.do}")
 
     async def _write(self, number: int, value: bytes) -> None:
         # Each value size has its own keys, so that later writes do not shrink a preloaded state.

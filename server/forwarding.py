@@ -67,7 +67,11 @@ _AS_IT_IS = tuple(name for name in _ForwardedRequest.__struct_fields__ if name n
 
 
 def encode_request(request: Request, *, unverified: bool = False) -> bytes:
-    """Encode a request for forwarding. unverified: see `_ForwardedRequest`."""
+    """Encode a request for forwarding to the leader.
+
+    unverified: make a 0.2.0 leader reject the request, because its plug-ins would trust the unverified client
+        certificates.
+    """
     fields = {name: getattr(request, name) for name in _AS_IT_IS}
     return msgspec.msgpack.encode(_ForwardedRequest(data=dumps(request.data).encode(), unverified=unverified, **fields))
 

@@ -300,7 +300,7 @@ def _files(directory: Path, stem: str) -> IssuedFiles:
     files = IssuedFiles(directory / f"{stem}.crt", directory / f"{stem}.key")
     for path in (files.cert_file, files.key_file):
         if path.exists():
-            raise AlreadyExists(f"{path} exists and is not overwritten. Move both of its files away first.")
+            raise AlreadyExists(f"{path} exists and is not overwritten. Move the certificate and its key away first.")
     return files
 
 
@@ -349,6 +349,8 @@ def write_new(path: Path, content: bytes, *, mode: int) -> None:
         finally:
             os.close(folder)
     except FileExistsError:
-        raise AlreadyExists(f"{path} exists and is not overwritten. Move both of its files away first.") from None
+        raise AlreadyExists(
+            f"{path} exists and is not overwritten. Move the certificate and its key away first."
+        ) from None
     except OSError as error:
         raise FailedPrecondition(f"{path} cannot be written: {error.strerror}.") from None

@@ -139,7 +139,7 @@ def _is_engine(found: Any) -> bool:
 def _check(engine: Any) -> None:
     """Raise ValueError unless this is an engine whose declarations can be used."""
     if not _is_engine(engine):
-        raise ValueError('an engine has a "type" and "paths()": see docs/development/writing-an-engine.md')
+        raise ValueError('an engine must have a "type" and "paths()": see docs/development/writing-an-engine.md')
     if not _TYPE.fullmatch(engine.type):
         raise ValueError("a type is 1 to 64 lower-case letters, digits, _ and -, and begins with a letter or digit")
     if Plugin(engine=engine).kind not in ("secret", "auth"):

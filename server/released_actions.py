@@ -20,7 +20,7 @@ CALLS = {_MEMBERS: "raft.list-peers", _STEP_DOWN: "sys.step-down"}
 
 
 def order(request: Request) -> bytes:
-    """Encode a request for a 0.1.0 leader."""
+    """Encode a member list or step-down request in the format that a leader on release 0.1.0 expects."""
     credentials = {
         "token": request.token,
         "call_id": request.id,
@@ -31,7 +31,7 @@ def order(request: Request) -> bytes:
 
 
 def ordered(path: str, payload: bytes, *, forwarded_by: str) -> Request:
-    """Decode a request from a 0.1.0 follower."""
+    """Decode a member list or step-down request from a follower on release 0.1.0."""
     try:
         sent = msgspec.msgpack.decode(payload, type=dict[str, dict[str, Any]])["credentials"]
         return Request(

@@ -68,7 +68,14 @@ _HTTP2_CONNECTIONS = 8
 @click.option("--seconds", default=2.0, help="The length of a round. A warm-up of half this length comes first.")
 @click.option("--in-flight", default=48, type=_COUNT, help="The number of in-flight requests.")
 @click.option("--seed", default=1, help="The random seed.")
-@click.option("--targets", "targets_file", type=_FILE, default=targets.DEFAULT, show_default=False, help="The targets.")
+@click.option(
+    "--targets",
+    "targets_file",
+    type=_FILE,
+    default=targets.DEFAULT,
+    show_default=False,
+    help="The file with the performance targets.",
+)
 @click.option("--json", "json_file", type=_FILE, help="Save the results to this file.")
 @click.option("--write", "page_file", type=_FILE, help="Replace the Fleet section of this results page.")
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")

@@ -58,7 +58,9 @@ def _workload_row(run: Comparison, workload: str) -> list[str]:
 
 
 def _workers_section(run: Comparison, workloads: Sequence[str]) -> list[str]:
-    """Return a table of what workers take off the Raft loop and add in total; nothing for a run without workers."""
+    """Return a table of the main event loop's CPU time with and without worker processes, and of the total CPU time
+    that the workers add. Return no lines for a run without workers.
+    """
     single, parallel = run.servers[0].name, run.servers[-1].name
     if not parallel.endswith(WITH_WORKERS):
         return []

@@ -35,7 +35,7 @@ def stream(
 ) -> Workload:
     """Return a workload that repeats the requests from `make`, in a closed or open loop according to the plan.
 
-    at_once_max: limits the in-flight requests, for expensive requests.
+    concurrency_max: limits the in-flight requests, for expensive requests.
     everywhere: send requests to all nodes.
     once: finish a round when every request has been sent once.
     crowd: use four times as many in-flight requests on twice as many connections.

@@ -28,8 +28,10 @@ _BOM = b"\xef\xbb\xbf"
 
 
 class Account:
-    """The context of one request. handle: `Core.handle`. body, now: the request's body and time.
+    """The context of one AWS Secrets Manager request, through which its operation calls core.
 
+    handle: sends a request to core (`Core.handle`).
+    places: the `aws` section of node.yaml. body, now: the request's body and time.
     is_replica: serve only the secrets that are replicated to this region.
     """
 

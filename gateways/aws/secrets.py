@@ -209,7 +209,10 @@ async def _configure(
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:
-    """Write a version."""
+    """Write `value` as a new version of a secret, and return the response fields that identify the version.
+
+    members: additional parameters for the KV engine.
+    """
     value.checked()
     settings = {name: setting for name, setting in members.pop("settings", {}).items() if setting is not None}
     binary = None if value.secret_binary is None else base64.b64encode(value.secret_binary).decode()

@@ -200,7 +200,10 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
     if method not in operations:
         raise unsupported_path()
     if method == "PATCH" and not vault.asked.members(Cancellation).cancellation_requested:
-        raise InvalidArgument("a cancellation cannot be undone: create another version", field="cancellation_requested")
+        raise InvalidArgument(
+            "cancellation_requested must be true: a canceled certificate operation cannot be resumed",
+            field="cancellation_requested",
+        )
     return _operation(vault, name, await vault.send(operations[method], f"{mount}/pending/{name}"))
 
 

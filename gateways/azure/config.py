@@ -40,7 +40,7 @@ class VaultHost(msgspec.Struct, frozen=True):
 
 
 def resolve_host(host: str, places: AzureConfig) -> VaultHost:
-    """Return the vault for a Host header. Raises InvalidArgument."""
+    """Return the vault for a Host header. places: the `azure` section of node.yaml. Raises InvalidArgument."""
     match = _HOST.fullmatch(host)
     if match is None:
         raise InvalidArgument("the Host header is not a valid host name", field="Host")

@@ -172,7 +172,7 @@ async def serve_random_bytes(vault: Vault) -> AzureResponse:
     """Serve `/rng`."""
     count = vault.asked.members(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
-        raise InvalidArgument("send a POST request with a count of 1 to 128", field="count")
+        raise InvalidArgument("to get random bytes, send a POST request with a count of 1 to 128", field="count")
     response = await vault.send(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
     return AzureResponse(200, {"value": from_base64(response["random_bytes"])})
 

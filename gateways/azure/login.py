@@ -84,7 +84,7 @@ def _configuration(url: str, tenant: str) -> dict[str, Any]:
 def _login(places: AzureConfig, body: bytes) -> tuple[str, dict[str, Any]]:
     """Return the path and the parameters of the login. Raises InvalidArgument."""
     if is_large(body):
-        raise InvalidArgument("the form is larger than a login may be: send only the login's parameters", field="body")
+        raise InvalidArgument("the login form is too large: send only the login's parameters", field="body")
     try:
         body.decode()
         form = {name: value for name, value in parse_form(body, fields_max=100, errors="replace") if value}

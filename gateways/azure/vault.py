@@ -30,7 +30,10 @@ Handle = Callable[[Request], Awaitable[Response]]
 
 
 class Vault:
-    """The context of one request. handle: `Core.handle`."""
+    """The context of one Azure Key Vault request, through which its handler calls core.
+
+    handle: sends a request to core (`Core.handle`). places: the `azure` section of node.yaml.
+    """
 
     def __init__(self, handle: Handle, call: Call, request: AzureRequest, places: AzureConfig) -> None:
         self._handle = handle
@@ -78,7 +81,7 @@ def unsupported_path() -> Unimplemented:
 
 
 def is_last(found: int, limit: int) -> bool:
-    """Return whether a page is the last of its list."""
+    """Return whether a page with `found` items is the last of its list, given the page size `limit`."""
     return found < limit
 
 

@@ -42,7 +42,10 @@ def check_value_count(body: bytes) -> None:
 
 
 class BodyParser:
-    """Runs a gateway's parser. handle: `Core.handle`."""
+    """Parses request bodies for a gateway, and verifies the caller's token before parsing a large one.
+
+    handle: sends a request to core (`Core.handle`).
+    """
 
     def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
         self._handle = handle

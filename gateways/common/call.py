@@ -64,7 +64,12 @@ def request_of(
     lenient: bool = False,
     as_stored: bool = False,
 ) -> Request:
-    """Build the core request for a call. `Request` documents `needs`, `lenient` and `as_stored`."""
+    """Build the core request for a call.
+
+    needs: the engine API that the path must serve; empty for any.
+    lenient: the request came through Vault's HTTP API, so unknown parameters are ignored with a warning.
+    as_stored: the response may contain undecoded JSON (`StoredJson`).
+    """
     return Request(
         operation=operation,
         path=path,

@@ -197,8 +197,10 @@ class Interceptor:
         handle: Callable[[M, Call], Awaitable[R]],
         message: M,
     ) -> R:
-        """Run one call: return `handle(message, read(source, id))`, where `id` is a new call id.
+        """Run one API call under the concurrency limits and its deadline, and return the handler's result.
 
+        entry: the type of call. read: parses the call's metadata from `source`, given a new call id.
+        handle: serves `message`, given that metadata.
         Raises only HoldfastError and CancelledError.
         """
         started = self._runtime.monotonic()

@@ -28,7 +28,11 @@ RESTORE_S = 590.0
 
 
 class SnapshotStreams:
-    """Saves and restores snapshots. handle, allowed: the methods of `Core`."""
+    """Saves and restores snapshots as streams.
+
+    handle: sends a request to core (`Core.handle`).
+    allowed: authorizes and audits an operation that the gateway performs itself (`Core.allowed`).
+    """
 
     def __init__(
         self,

@@ -15,7 +15,7 @@ from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.v1 import autopilot_pb2 as pb
 
 _PATH = "sys/storage/raft/autopilot"
-_SECONDS = fields.Duration("A duration in Go's form.", exact=True)
+_SECONDS = fields.Duration("An autopilot duration in Go's syntax, such as 1m30s.", exact=True)
 
 
 class AutopilotService:

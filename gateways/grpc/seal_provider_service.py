@@ -44,5 +44,5 @@ class SealProviderService:
 
 def _path(name: str) -> str:
     if not name or "/" in name:
-        raise InvalidArgument("name must be the name of a provider", field="name")
+        raise InvalidArgument("name is not a valid name for an auto-unseal provider", field="name")
     return f"{_PATH}/{name}"

@@ -69,7 +69,9 @@ class Connection(asyncio.Protocol):
         self.server.add(self)
 
     def data_received(self, data: bytes) -> None:
-        """Process received bytes, or defer them while the connection is held or has had its turn."""
+        """Process received bytes. Defer them while input is paused by `hold`, or if they exceed what one connection may
+        process in an event loop iteration.
+        """
         if self.closed:
             return
         if self._holds or self._backlog or len(data) > TURN_BYTES:

@@ -467,7 +467,7 @@ async def _reject_large_headers(_scope: Scope, _receive: Receive, send: Send) ->
 
 
 class _Stream(Exchange):
-    """send_credit: the stream's send window, relative to the client's initial window size."""
+    """One HTTP/2 stream. send_credit: its send window, relative to the client's initial window size."""
 
     protocol: Http2
     id: int

@@ -46,7 +46,7 @@ _RENEWALS = ("auth/token/renew-self", "auth/token/renew")
 def with_token(path: str, response: Response, request: Mapping[str, Any], own: str) -> Response:
     """Add the token that the caller sent to a lookup or renewal response: `vault login` stores the token from there.
 
-    asked: the request's parameters. own: the caller's token.
+    request: the request's parameters. own: the caller's token.
     """
     if "auth/token/" not in path:
         return response

@@ -101,7 +101,7 @@ class AutomaticJoin:
     # The joining node
 
     async def step(self) -> float:
-        """Ask to be added, unless this node has a cluster. Return the seconds until the next attempt."""
+        """Request to join a cluster, unless this node has one. Return the seconds until the next attempt."""
         async with self._asking:
             if self._raft.status().peers:
                 return IDLE_S

@@ -218,7 +218,7 @@ class _Nodes:
         node_id = ctx.fields["node_id"]
         stored = await view.get(f"{NODES}/{node_id}")
         if stored is None and all(member.node_id != node_id for member in self._environment.members()):
-            raise NotFound("no member has this id, and there is no record of it")
+            raise NotFound("this node id belongs to neither a cluster member nor a previously admitted node")
         joined = ctx.now if stored is None else decode(stored, StoredNode).joined
         view.put(f"{NODES}/{node_id}", encode(StoredNode(joined=joined, share_keys=ctx.data["share_keys"])))
         return Response()

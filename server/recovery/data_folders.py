@@ -81,7 +81,9 @@ def opened(data_dir: Path) -> Iterator[Stopped]:
         owner = identity.read(data_dir)
         assert owner is not None, "it was there a moment ago"
         if owner.left_behind:
-            raise FailedPrecondition(f"{data_dir}: {owner.node_id} was removed by an earlier recovery. Leave it out")
+            raise FailedPrecondition(
+                f"{data_dir}: {owner.node_id} was removed by an earlier recovery. Omit this data folder"
+            )
         try:
             journal_store = RocksStore.open(data_dir / "journal")
             held.callback(journal_store.close)

@@ -38,7 +38,10 @@ _log = structlog.stdlib.get_logger(__name__)
 
 
 class Enrolment:
-    """Issues and redeems secondary tokens. api_authority: the result of `activation.read_api_authority`."""
+    """Issues and redeems secondary tokens.
+
+    api_authority: the PEM certificates with which a secondary verifies this node's API port.
+    """
 
     def __init__(
         self,

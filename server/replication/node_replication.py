@@ -176,7 +176,7 @@ class NodeReplication(Replication):
         return paths.mounts()
 
     def is_secondary(self) -> bool:
-        """Return whether another cluster owns the shared data."""
+        """Return whether this cluster is a DR or performance secondary."""
         return self.state_tracker.secondary
 
     def unless_secondary(self, step: Step, *, shared: bool = True) -> Step:

@@ -47,8 +47,8 @@ class Promoter:
         result = self._readiness.result
         if result is not None and result.problems and self._readiness.copied and not force:
             raise FailedPrecondition(
-                f"this secondary failed its readiness check ({'; '.join(result.problems)}), and a node exits when it"
-                " reads such a record: promote another secondary, or add force"
+                f"this secondary failed its readiness check ({'; '.join(result.problems)}), and after a promotion a"
+                " node would exit on reading a damaged record: promote another secondary, or add force"
             )
         warnings = self._fencing_warnings()
         replication_state = await self._replication.transitions.promote(mode, force=force)

@@ -68,7 +68,10 @@ class Attempts:
 
 
 class Redemption:
-    """Serves `sys/join/redeem`. serve_unauthenticated: `Core.serve_unauthenticated`."""
+    """Serves `sys/join/redeem`, where a new node exchanges a join token for its certificate and membership.
+
+    serve_unauthenticated: sends core a request that has no token.
+    """
 
     def __init__(
         self,
@@ -88,7 +91,11 @@ class Redemption:
             sys_mount(
                 "join/redeem",
                 "Adds a node that has a join token to the cluster.",
-                PathSpec("", {Operation.UPDATE: redeem}, "A node that joins with a join token."),
+                PathSpec(
+                    "",
+                    {Operation.UPDATE: redeem},
+                    "Exchanges a join token for a new node's certificate and membership.",
+                ),
             )
         ]
 

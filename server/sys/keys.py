@@ -155,7 +155,7 @@ class KeyPaths:
                 delete: act(self._rekey_cancel, "Cancel the rekey.", allowed_as=_REKEY_POLICY),
             }
             return (
-                PathSpec(f"{under}init", rekey, "The rekey operation.", sudo=True),
+                PathSpec(f"{under}init", rekey, "Starts, cancels or reports on a rekey.", sudo=True),
                 PathSpec(f"{under}update", {update: give}, "Authorizes the rekey with the current key shares."),
                 PathSpec(f"{under}verify", verification, "Verifies the new key shares.", sudo=True),
             )

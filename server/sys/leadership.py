@@ -52,7 +52,7 @@ class LeadershipPaths:
             sys_mount(
                 "step-down",
                 "Makes the leader step down.",
-                PathSpec("", {Operation.UPDATE: step_down}, "Leadership transfer.", sudo=True),
+                PathSpec("", {Operation.UPDATE: step_down}, "Transfers the leadership to another member.", sudo=True),
             ),
             sys_mount(
                 "host-info",

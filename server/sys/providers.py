@@ -135,7 +135,7 @@ class SealProviderPaths:
 def _name(ctx: ActionContext) -> str:
     name = ctx.fields["name"]
     if len(name) > NAME_CHARS_MAX:
-        raise InvalidArgument("name must be the name of a provider", field="name")
+        raise InvalidArgument("name is not a valid name for an auto-unseal provider", field="name")
     return name
 
 

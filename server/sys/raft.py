@@ -55,7 +55,7 @@ _AUTOPILOT = {
 
 
 class RaftSeat(Protocol):
-    """The RaftNode methods that these paths need beyond Consensus."""
+    """The RaftNode methods for changing voters and for autopilot, which the Consensus interface lacks."""
 
     async def set_voter(self, node_id: str, *, voter: bool, timeout_s: float) -> int: ...
 

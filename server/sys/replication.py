@@ -84,12 +84,14 @@ _ENABLE = _PRIMARY | {
 _OPERATION = Text("A DR operation token, generated with this cluster's unseal keys.", required=True, secret=True)
 _OPERATION_ONLY = {"dr_operation_token": _OPERATION}
 _PROMOTE = {
-    "force": Boolean("Promote even if the data is from an earlier primary or failed the check.", default=False),
+    "force": Boolean(
+        "Promote even if the data is from an earlier primary or failed the readiness check.", default=False
+    ),
     "dry_run": Boolean("Change nothing, and return the report of promote-dry-run.", default=False),
 }
 _FILTER = {
     "mode": Text("deny excludes the listed paths; allow excludes all other mounts and namespaces.", required=True),
-    "paths": Texts("Mounts and namespaces, such as secret/ or team-1/."),
+    "paths": Texts("The mounts and namespaces to allow or deny, such as secret/ or team-1/."),
 }
 STOP_WRITES_S_MIN = 10
 
@@ -175,19 +177,19 @@ class ReplicationPaths:
                 PathSpec(
                     f"{mode}/primary/enable",
                     change(self._enable, "Enable replication as a primary."),
-                    "Replication management on a primary.",
+                    "Makes this cluster a primary, to which secondaries can then be added.",
                     sudo=True,
                 ),
                 PathSpec(
                     f"{mode}/primary/demote",
                     change(self._demote, "Demote this primary to a secondary."),
-                    "Replication management on a primary.",
+                    "Turns this primary into a secondary, as in a planned failover.",
                     sudo=True,
                 ),
                 PathSpec(
                     f"{mode}/primary/disable",
                     change(self._disable, "Disable replication on the primary."),
-                    "Replication management on a primary.",
+                    "Stops this primary from replicating to its secondaries.",
                     sudo=True,
                 ),
                 PathSpec(
@@ -199,7 +201,7 @@ class ReplicationPaths:
                 PathSpec(
                     f"{mode}/primary/revoke-secondary",
                     change(self._revoke, "Revoke a secondary or its unused token.", {"id": _ID}),
-                    "Replication management for a secondary.",
+                    "Revokes a secondary's access to this primary.",
                     sudo=True,
                 ),
                 PathSpec(
@@ -225,20 +227,20 @@ class ReplicationPaths:
                 PathSpec(
                     f"{mode}/secondary/promote",
                     change(self._promote, "Promote this secondary to primary.", given | _PROMOTE, guard=guard),
-                    "Replication management for a secondary.",
+                    "Fails over to this secondary by making it a primary.",
                     sudo=sudo,
                 ),
                 # A separate path, because 0.2.0 would ignore an unknown `dry_run` parameter and promote.
                 PathSpec(
                     f"{mode}/secondary/promote-dry-run",
                     change(self._dry_run, "Check whether a promotion would work.", given, guard=guard),
-                    "Decrypts every record, loads the mount tables and reports what a promotion would leave behind.",
+                    "Decrypts every record, loads the mount tables and reports the warnings of a promotion.",
                     sudo=sudo,
                 ),
                 PathSpec(
                     f"{mode}/secondary/update-primary",
                     change(self._update, "Replicate from a different primary.", given | _UPDATE, guard=guard),
-                    "Replication management for a secondary.",
+                    "Points this secondary at a new primary, such as after a failover.",
                     sudo=sudo,
                 ),
                 PathSpec(
@@ -246,7 +248,7 @@ class ReplicationPaths:
                     change(
                         self._leave, "Disable replication on this secondary, and keep its data.", given, guard=guard
                     ),
-                    "Replication management for a secondary.",
+                    "Stops this secondary from replicating from its primary. Its data is retained.",
                     sudo=sudo,
                 ),
             ]
@@ -286,7 +288,7 @@ class ReplicationPaths:
                         "Configure how long a primary accepts writes without contact with its secondaries.",
                         _CONFIG,
                     ),
-                    "Replication management on a primary.",
+                    "The DR primary's fencing setting, which stops writes while secondaries are unreachable.",
                     sudo=True,
                 ),
                 PathSpec(

@@ -170,11 +170,21 @@ class SealPaths:
         health = act(self._read_health, "Read this node's health.", guard=public, on_leader=False)
         return [
             sys_mount("init", "Initializes a new cluster.", PathSpec("", init, "The cluster's initialization.")),
-            sys_mount("seal-status", "This node's seal status.", PathSpec("", {read: status}, "This node's seal.")),
             sys_mount(
-                "unseal", "Unseals this node with key shares.", PathSpec("", {update: unseal}, "This node's seal.")
+                "seal-status",
+                "This node's seal status.",
+                PathSpec("", {read: status}, "Whether this node is sealed, and its unseal progress."),
             ),
-            sys_mount("seal", "Seals this node.", PathSpec("", {update: seal}, "This node's seal.", sudo=True)),
+            sys_mount(
+                "unseal",
+                "Unseals this node with key shares.",
+                PathSpec("", {update: unseal}, "Unseals this node once enough key shares are submitted."),
+            ),
+            sys_mount(
+                "seal",
+                "Seals this node.",
+                PathSpec("", {update: seal}, "Seals this node until it is unsealed again.", sudo=True),
+            ),
             sys_mount("health", "The health check.", PathSpec("", {read: health}, "This node's health.")),
         ]
 

@@ -57,7 +57,7 @@ class SnapshotPaths:
                         read: act(self._save, "Download a snapshot as a stream.", on_leader=False),
                         update: act(self._restore, "Restore a snapshot.", _RESTORE),
                     },
-                    "A snapshot file that was uploaded to a node.",
+                    "Downloads a snapshot of the cluster's state, or restores an uploaded one.",
                     sudo=True,
                 ),
             ),
@@ -66,8 +66,8 @@ class SnapshotPaths:
                 "Restores a snapshot of another cluster, or one with other keys.",
                 PathSpec(
                     "",
-                    {update: act(self._force, "Restore a snapshot.", _RESTORE)},
-                    "A snapshot file that was uploaded to a node.",
+                    {update: act(self._force, "Force the restore of a snapshot.", _RESTORE)},
+                    "Restores an uploaded snapshot even if it is from another cluster or has other keys.",
                     sudo=True,
                 ),
             ),
@@ -137,5 +137,5 @@ class SnapshotPaths:
         if self._schedule is None:
             raise FailedPrecondition("the leader has no snapshot schedule: set `snapshots` in its node.yaml")
         if ctx.fields["name"] != SCHEDULE:
-            raise NotFound(f"the only schedule is {SCHEDULE}")
+            raise NotFound(f"no snapshot schedule has this name: the only schedule is {SCHEDULE}")
         return self._schedule

@@ -55,12 +55,15 @@ class UnsentPaths:
         }
         return [
             PathSpec(
-                "dr/unsent", operations, "The changes that this cluster had and a promoted one lacked.", sudo=True
+                "dr/unsent",
+                operations,
+                "The changes that this former primary had not replicated when another cluster was promoted.",
+                sudo=True,
             ),
             PathSpec(
                 "dr/unsent/{path...}",
                 {Operation.READ: act(self._read, "Read the newest unsent version of a KV secret.")},
-                "A secret that this cluster had and a promoted one lacked.",
+                "A KV secret that this former primary had not replicated when another cluster was promoted.",
                 captures={"path": "The path of the secret, starting with its namespace and mount."},
                 sudo=True,
             ),

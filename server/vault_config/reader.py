@@ -17,7 +17,10 @@ _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0"
 
 
 class Severity(enum.Enum):
-    """How a note affects the translation. A change is reported only by `holdfastd config convert`."""
+    """The kind of a note about a translated setting: an error, a warning, or an explanation of a change.
+
+    Only `holdfastd config convert` reports changes.
+    """
 
     ERROR = enum.auto()
     WARNING = enum.auto()
@@ -173,7 +176,11 @@ class Block:
         return [text for entry in entries if (text := str(entry).strip())]
 
     def file(self, key: str, *, override: str = "", fallback: str = "") -> str:
-        """Return an absolute path, or "". A relative path is tried from the file's folder, then as in Vault."""
+        """Return a file setting as an absolute path, or "". A relative path is tried from the configuration file's
+        folder, then from the working directory, as in Vault.
+
+        override, fallback: environment variables that take precedence, or apply if the setting is missing.
+        """
         name = self.text(key, override=override, fallback=fallback)
         candidates = (self.reader.folder / name, Path(name).absolute())
         return name and str(next((path for path in candidates if _exists(path)), candidates[0]))
@@ -196,7 +203,7 @@ class Block:
         return blocks
 
     def finish(self) -> None:
-        """Warn about, or reject, each setting that was not read. A false or empty setting requests nothing."""
+        """Warn about, or reject, each setting that was not read. Settings that are false or empty are skipped."""
         for key, items in self._items.items():
             values = [_plain(item.value) for _, item in items]
             if key in self._read or not any(_requests_something(value) for value in values):

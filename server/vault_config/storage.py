@@ -34,7 +34,10 @@ class _Peer(NamedTuple):
 
 
 class Storage(NamedTuple):
-    """The settings and sections of node.yaml with these names. ca_file: the CA that the file names, or ""."""
+    """The translated `storage` block. Its fields are the node.yaml settings and sections of the same names.
+
+    ca_file: the CA file that Vault's configuration names, or an empty string.
+    """
 
     node_id: str
     data_dir: str

@@ -56,15 +56,15 @@ class ConsensusProxy:
         return lambda: self._listeners.remove(listener)
 
     def on_role_change(self, listener: RoleListener) -> Callable[[], None]:
-        """Do nothing: only forwarded writes need to know, and the main process forwards."""
+        """Ignore the listener: Raft role changes affect only request forwarding, which the main process does."""
         return lambda: None
 
     def current(self) -> bool:
-        """Return False: changes may be on their way to this process."""
+        """Return False, so that reads wait for a read barrier: a worker may not have seen the latest writes yet."""
         return False
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
-        """Return None, so that a batch has all of its preconditions."""
+        """Return None: a worker cannot see pending Raft proposals, so its batches must keep all preconditions."""
         return None
 
     def overdue(self) -> bool:
@@ -237,8 +237,8 @@ class RateLimiterProxy(RateLimiter):
 
 
 class ReportProxy(Report):
-    """Hands over each request that a network rule denies or would deny, so that the node has one report."""
+    """Passes each request that a network rule denies or would deny to the main process, which records all denials."""
 
     def note(self, *_denial: Any, **_mode: Any) -> NoReturn:
-        """Raise HandOver."""
+        """Raise HandOver, so that the main process serves the request and records the denial."""
         raise HandOver

@@ -165,7 +165,7 @@ class Supervisor:
         return results
 
     async def _keep_running(self, number: int) -> None:
-        """Run one worker after another under a number. The next starts when the last has released its audit files."""
+        """Run worker `number`, and restart it whenever it has exited and released its audit files."""
         backoff_s = RESTART_S_MIN
         while not self._stopped:
             if not self._unsealed.is_set():
@@ -253,7 +253,7 @@ class Supervisor:
         self._readiness_changed.set()
 
     async def _assign_ports(self) -> None:
-        """Have the main process accept connections from when no worker does until all of them do."""
+        """Accept client connections in the main process when no worker is ready, and stop once all workers are."""
         paused = False
         while await self._readiness_changed.wait():
             self._readiness_changed.clear()

@@ -21,7 +21,10 @@ _BEING_REMOVED = "the primary is still removing its data: retry later"
 
 
 def find_mount(table: MountTable, uuid: str) -> tuple[str, Mount] | None:
-    """Find a mount in a mount table, and return it with its path. Its `unused` flag, which is no setting, is clear."""
+    """Return the path and the mount with this UUID, or None.
+
+    The mount's `unused` flag is cleared, because it is internal state and not a setting.
+    """
     return next(
         (
             (path, msgspec.structs.replace(mount, unused=False))
