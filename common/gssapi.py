@@ -135,7 +135,7 @@ def holder_of(token: bytes, keytab: str, service: str) -> str:
         )
         _check(library, major, minor)
         if major & _CONTINUE:
-            raise GssError("the token is incomplete")
+            raise GssError("the Kerberos token is incomplete")
         _check(library, library.gss_display_name(byref(minor), who, byref(shown), None), minor)
         return shown.read().decode()
     finally:

@@ -177,7 +177,7 @@ def _fast_encoder() -> tuple[Callable[[object], bytes], frozenset[type]]:
 
     def spell(value: SpelledFloat) -> msgspec.Raw:
         if not math.isfinite(value):
-            raise ValueError("beyond the range of a double")
+            raise ValueError("a number is beyond the range of a double")
         return msgspec.Raw(value.text)
 
     return msgspec.json.Encoder(enc_hook=spell).encode, scalars | {SpelledFloat}

@@ -179,7 +179,7 @@ class SnapshotReader:
     def _read_exactly(self, size: int) -> bytes:
         data = self._file.read(size)
         if len(data) != size:
-            raise SnapshotDamaged("the snapshot is truncated: use another one")
+            raise SnapshotDamaged("the snapshot is truncated: use another snapshot file")
         self._digest.update(data)
         self.size += size
         return data

@@ -121,7 +121,7 @@ def checked_files(files: Sequence[tuple[str, int]]) -> Files:
     """Return the list as a tuple. Raise ValueError for names that are invalid, duplicated or unsorted."""
     names = [name for name, _ in files]
     if names != sorted(set(names)) or not all(FILE_NAME.fullmatch(name) for name in names):
-        raise ValueError("the files of a copy must have plain names, each once and in order")
+        raise ValueError("the file names in a copy of the state must be plain names, unique and sorted")
     return tuple((name, size) for name, size in files)
 
 

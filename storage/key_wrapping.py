@@ -266,7 +266,7 @@ def _origin(first_root_key: bytes) -> bytes:
 
 def _cipher(key: bytes) -> AESGCM:
     if len(key) != KEY_BYTES:
-        raise ValueError(f"a root key has {KEY_BYTES} bytes, not {len(key)}")
+        raise ValueError(f"a root key must have {KEY_BYTES} bytes, not {len(key)}")
     return AESGCM(key)
 
 

@@ -40,7 +40,7 @@ class KeyClass(bytes, enum.Enum):
 def frame(ciphertext: bytes) -> bytes:
     """Return a segment with its length prefix."""
     if not 0 < len(ciphertext) <= SEGMENT_BYTES_MAX:
-        raise ValueError(f"segment of {len(ciphertext)} bytes; 1 to {SEGMENT_BYTES_MAX} allowed")
+        raise ValueError(f"a storage key segment has {len(ciphertext)} bytes; 1 to {SEGMENT_BYTES_MAX} allowed")
     return len(ciphertext).to_bytes(2, "big") + ciphertext
 
 

@@ -26,7 +26,9 @@ def children(store: Store, base: bytes, prefix: bytes, after: bytes, limit: int)
     for a key that does not consist of segments.
     """
     if not prefix:
-        raise ValueError("a prefix must contain at least a class byte")
+        raise ValueError(
+            "the prefix to list is empty: it must contain at least the class byte that starts every storage key"
+        )
     parent = base + prefix
     at, end = len(parent), successor(parent)
     listed: list[Child] = []

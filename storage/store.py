@@ -23,7 +23,9 @@ def check_write(puts: Sequence[tuple[bytes, bytes]], deletes: Sequence[bytes]) -
     for key, value in puts:
         check_key(key)
         if len(value) > STORE_VALUE_BYTES_MAX:
-            raise ValueError(f"a value of {len(value)} bytes; at most {STORE_VALUE_BYTES_MAX} allowed")
+            raise ValueError(
+                f"the store cannot hold a value of {len(value)} bytes; at most {STORE_VALUE_BYTES_MAX} allowed"
+            )
     for key in deletes:
         check_key(key)
 
@@ -31,7 +33,7 @@ def check_write(puts: Sequence[tuple[bytes, bytes]], deletes: Sequence[bytes]) -
 def check_key(key: bytes) -> None:
     """Raise ValueError for a key out of limits."""
     if not 0 < len(key) <= STORE_KEY_BYTES_MAX:
-        raise ValueError(f"a key of {len(key)} bytes; 1 to {STORE_KEY_BYTES_MAX} allowed")
+        raise ValueError(f"the store cannot hold a key of {len(key)} bytes; 1 to {STORE_KEY_BYTES_MAX} allowed")
 
 
 class Store(Protocol):

@@ -181,9 +181,10 @@ class Transaction:
         return value
 
     async def read_uncached(self, at: Awaitable[T]) -> T:
-        """Await a read that the caller repeats even when it has a cached result.
+        """Await a storage read that is left out of the cache's dependencies, because the caller repeats it on a cache
+        hit.
 
-        Unlike other uncached reads, it therefore does not stop `cache_put` from caching the transaction's result.
+        Any other uncached read stops `cache_put` from caching the transaction's result.
         """
         before = set(self._read)
         found = await at
@@ -220,9 +221,11 @@ class Transaction:
         return len(self._relied_on)
 
     def cache_put_result(self, name: Hashable, value: Any, since: int) -> None:
-        """Cache a secrets engine's result until a record behind the cached values that it was computed from changes.
+        """Cache a secrets engine's result until one of the records that it depends on changes.
 
-        since: the value of `used` before the computation. Only cached values used after that count as its inputs.
+        Its dependencies are the records behind the cached values that the transaction used to compute it.
+
+        since: the value of `used` before the computation. Only cached values used after that count.
         """
         if self._cache is not None and not self._written:
             used = self._relied_on[since:]
@@ -417,7 +420,10 @@ class Transaction:
     def _key(self, path: str) -> bytes:
         key = self._barrier.physical(path)
         if len(key) == 1:
-            raise InvalidArgument("the root of a class holds no record: name a path below it", field="path")
+            raise InvalidArgument(
+                "no record can be stored at the root of a class ('cluster', 'shared' or 'local'): name a path below it",
+                field="path",
+            )
         return key
 
     def _write(self, key: bytes, value: bytes | None) -> None:
@@ -441,13 +447,19 @@ class _WatchingTransaction(Transaction):
         self.bytes_read = 0
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:  # noqa: ARG002
-        raise AssertionError("a listing is not watched: a cached value must not depend on it")
+        raise AssertionError(
+            "a cached value must not depend on a listing, because the cache cannot detect changes to it"
+        )
 
     async def sorted_names(self, path: str) -> Sequence[str] | None:  # noqa: ARG002
-        raise AssertionError("a listing is not watched: a cached value must not depend on it")
+        raise AssertionError(
+            "a cached value must not depend on a listing, because the cache cannot detect changes to it"
+        )
 
     async def feature_level(self) -> FeatureLevel:
-        raise AssertionError("the feature level is not watched: a cached value must not depend on it")
+        raise AssertionError(
+            "a cached value must not depend on the feature level, because the cache cannot detect changes to it"
+        )
 
     def _rely_on(self, kept: CachedValue) -> None:
         self.watches.extend(kept.watches)

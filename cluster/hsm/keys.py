@@ -240,7 +240,7 @@ def _use_symmetric(session: Any, key: Any, order: HsmRequest) -> bytes:
 
 
 def _works(session: Any) -> bool:
-    """Return whether the token works at all."""
+    """Return whether the PKCS#11 token is usable, to distinguish a failed token from a failed operation."""
     try:
         return bool(session.generate_random(64))
     except Exception:  # noqa: BLE001 - whatever it is, the token does not work

@@ -66,7 +66,14 @@ class Hsm:
         iv: bytes = b"",
         aad: bytes = b"",
     ) -> bytes:
-        """Run a cryptographic operation. Raise InvalidArgument for invalid ciphertext or an unsupported algorithm."""
+        """Run a cryptographic operation with a key in the HSM, and return its output.
+
+        kind: the key type, as the transit engine names it.
+        does, algorithm: the operation, and its algorithm as named in JSON Web Algorithms.
+        value: the input data.
+
+        Raise InvalidArgument for invalid ciphertext or an unsupported algorithm.
+        """
         fields = {"type": kind, "does": does, "algorithm": algorithm, "value": value, "iv": iv, "aad": aad}
         return await self._run(
             msgspec.convert({"operation": "use", "label": label, "id": object_id, **fields}, HsmRequest), USE_S
@@ -171,7 +178,7 @@ class Hsm:
                 sys.executable, "-P", "-m", WORKER, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
             )
         except OSError as error:
-            raise _HsmUnavailable(f"its worker process could not be started ({error.strerror})") from None
+            raise _HsmUnavailable(f"the HSM worker process could not be started ({error.strerror})") from None
         name = self._settings.token
         response = await self._exchange(process, Login(settings=self._settings, spent=self._spent.of(name)))
         self._spent.remember(name, response.spent)
@@ -204,7 +211,7 @@ class Hsm:
             answered = True
             return response
         except (OSError, asyncio.IncompleteReadError, *MALFORMED):
-            raise _HsmUnavailable("its worker process exited; check the PKCS#11 library") from None
+            raise _HsmUnavailable("the HSM worker process exited; check the PKCS#11 library") from None
         finally:
             self._busy.discard(process)
             if not answered:

@@ -88,7 +88,7 @@ class _Channel:
     def session_frame(self, session: Session, payload: bytes) -> None:  # noqa: ARG002
         response = decode_reply(payload)
         if response.id > self._last_id:
-            raise ValueError("a response to a call that was never sent")
+            raise ValueError("the peer sent a response to a call that this node never made")
         pending = self._pending.pop(response.id, None)
         if pending is None or pending.answer.done():
             return  # the caller has stopped waiting

@@ -77,7 +77,7 @@ class CallServer:
                 task.cancel()
             return
         if request.id in serving.tasks:
-            raise ValueError("a call id is in use")
+            raise ValueError("the peer reused the id of a call that is still in progress")
         try:
             handler = self._admit(request, serving)
         except HoldfastError as refusal:

@@ -194,7 +194,7 @@ class RaftLink:
 
     def session_frame(self, session: Session, payload: bytes) -> None:  # noqa: ARG002
         """Reject the frame: Raft sessions are one-way after the opening frame."""
-        raise ValueError("a frame on the sending end of a Raft session")
+        raise ValueError("the peer sent a frame on a Raft session that carries messages only from this node")
 
     def session_closed(self, session: Session) -> None:
         """Do nothing: `run` waits for the session to close."""

@@ -285,7 +285,7 @@ class Session(asyncio.Protocol):
 
     def _open(self, payload: bytes) -> None:
         if len(payload) > OPENING_BYTES_MAX:
-            raise ValueError("the opening frame is too long")
+            raise ValueError("the first frame that the peer sent on this connection exceeds the size limit")
         opening = Opening(payload[:1])  # ValueError: not an opening
         if not self._judge(self.peer, payload[1:]):
             self.abort(

@@ -162,9 +162,10 @@ def fingerprint(certificate: bytes) -> str:
 
 
 def of_other_cluster(transport: asyncio.Transport) -> str:
-    """Return the suffix "@PEER@ANCHOR": the fingerprints of the peer's certificate and of its trust anchor.
+    """Return the suffix "@PEER@ANCHOR" for the name of a caller from another cluster.
 
-    It distinguishes the peer from nodes with the same name in other clusters.
+    PEER and ANCHOR are the fingerprints of the caller's certificate and of its CA. They distinguish the caller from
+    nodes with the same name in other clusters.
     """
     session = transport.get_extra_info("ssl_object")
     if hasattr(session, "get_verified_chain"):  # from Python 3.13 on

@@ -18,7 +18,7 @@ def admit(batch: Batch) -> bytes:
     """Return the encoded batch. Raise InvalidArgument if it exceeds a limit or writes a key twice."""
     own = [*(put.key for put in batch.puts), *batch.deletes]
     if len(set(own)) != len(own):
-        raise InvalidArgument("a batch writes a key twice")
+        raise InvalidArgument("a write batch contains the same storage key twice")
     written = own if batch.replicated is None else batch.written
     for key in (*written, *(precondition.key for precondition in batch.preconditions)):
         if not 0 < len(key) <= KEY_BYTES_MAX:

@@ -167,7 +167,7 @@ class Chassis(SyncObj):
     # Never used: forwarding without duplicate detection, pickled commands, code versions, dumps, utility messages
 
     def _refuse(self, *_args: Any, **_kwargs: Any) -> Any:
-        raise AssertionError("this part of pysyncobj is not used")
+        raise AssertionError("a pysyncobj method that Holdfast disables was called")
 
     _applyCommand = _checkCommandsToApply = _refuse  # noqa: N815
     setCodeVersion = _setCodeVersion = forceLogCompaction = _forceLogCompaction = _refuse  # noqa: N815

@@ -220,13 +220,15 @@ class Journal(LogEntries, JournalInterface):
     def owed(self, term: int) -> int:
         """Return the index that the log must reach before this member may vote again, after its disk lost entries.
 
-        The index applies to entries that the member had acknowledged to the leader of `term`.
+        Only a loss that the leader of `term` reported counts; otherwise the result is 0.
         """
         return self._owed[1] if self._owed[0] == term else 0
 
     @property
     def founded(self) -> bool:
-        """Whether this disk knows that the cluster has committed an entry after the initial one."""
+        """Whether this node has recorded that the cluster is bootstrapped: an entry after the initial one was
+        committed.
+        """
         return self._founded
 
     def note_founded(self) -> None:
@@ -365,7 +367,7 @@ class Journal(LogEntries, JournalInterface):
 
     def clear(self) -> None:
         """Raise AssertionError. pysyncobj would call this to wipe the log when it loads a dump."""
-        raise AssertionError("the log is never cleared")
+        raise AssertionError("pysyncobj tried to clear the Raft log, which Holdfast never allows")
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:  # noqa: N802, N803
         """Delete the log entries from an offset on. The offset is relative to the start of the uncompacted log."""

@@ -336,7 +336,7 @@ class Leadership:
         if progress is None:
             return
         if reply.stamp > self._stamp or (reply.accepted and reply.index > self._journal.last_index):
-            raise MalformedMessage("the peer acknowledged a round or an entry that was never sent")
+            raise MalformedMessage("the peer acknowledged a heartbeat or a log entry that this leader never sent")
         progress.eligible, progress.low_on_disk = reply.eligible, reply.low_on_disk
         if reply.stamp > progress.stamp:
             progress.stamp, sent_s = reply.stamp, reply.stamp / _STAMPS_PER_S

@@ -57,7 +57,11 @@ class Progress:
     _in_flight_bytes: int = 0
 
     def is_present(self, index: int, heard_s: float) -> bool:
-        """Return whether the follower had contact since `heard_s`, has the log up to `index` and has lost nothing."""
+        """Return whether the follower is in contact and up to date.
+
+        It must have responded since the time `heard_s`, have the log up to `index`, and have lost no acknowledged
+        entries.
+        """
         return self.connected and self.contact_s >= heard_s and self.match >= index and self.is_whole
 
     @property

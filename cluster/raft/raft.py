@@ -310,7 +310,7 @@ class Raft(Chassis):
             self._request_maintenance()
 
     def prepare_content(self, sha256: bytes, content: Reception) -> None:
-        """Register the unpacked records of a snapshot file, which a restore needs."""
+        """Register the staging store into which the snapshot file with this SHA-256 was unpacked for a restore."""
         self.restores.prepare(sha256, content)
         self._request_maintenance()
 
@@ -822,7 +822,8 @@ class Raft(Chassis):
             return False
         if term == self.term and self.role is Role.LEADER:
             raise Diverged(
-                f"two nodes lead in term {term}: this node and another; data directories were copied or restored"
+                f"this node and another are both the leader of Raft term {term}: data directories were copied"
+                " or restored"
             )
         if term > self.term or self.role is not Role.FOLLOWER or self.leader_id != node_id:
             self._become_follower(term, node_id)
@@ -1282,7 +1283,10 @@ class Raft(Chassis):
             self._sync_failed(error)
 
     def _state_replaced(self, index: int, changed: Sequence[bytes]) -> None:
-        """Notify the holders of keys and cached data before the new state can be read."""
+        """Notify the listeners that a snapshot or a restore replaced the state, before the new state can be read.
+
+        The listeners reload their encryption keys and drop their cached data.
+        """
         before, self._keys_replaced_at = self._keys_replaced_at, self.machine.keys_replaced_at
         self.restores.passed()
         self._on_replaced(self._keys_replaced_at != before)

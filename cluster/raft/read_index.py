@@ -71,7 +71,7 @@ class ReadIndexQueries:
             self._contact.record_request(now_s, sent=sent)
 
     def _ask(self, question: int) -> bool:
-        """Send a request to the leader. Return False if the leader is unreachable."""
+        """Send the ReadIndex request with id `question` to the leader. Return False if the leader is unreachable."""
         leadership = self._leadership()
         if leadership is None:
             return self._send(self._leader_id(), ReadIndex(self._term(), question))
@@ -89,7 +89,9 @@ class ReadIndexQueries:
             self._barriers.record_response(question, index)
 
     def _retry_later(self, question: int) -> None:
-        """Requeue the reads of a failed request, and retry after a heartbeat interval."""
+        """Requeue the reads of the failed ReadIndex request with the id `question`, and retry after a heartbeat
+        interval.
+        """
         self._due_s = self._clock() + self._timing.heartbeat_s
         self._barriers.record_response(question, None)
 

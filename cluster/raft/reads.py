@@ -155,12 +155,14 @@ class Barriers:
         return Barrier(done, self._open)
 
     def new_question(self) -> int:
-        """Return a unique request id."""
+        """Return a new, unique id for a ReadIndex request."""
         self._next_question += 1
         return self._next_question
 
     def ask(self, leader_id: str, now_s: float) -> int | None:
-        """Group the queued reads into one request to `leader_id`. Return its id, or None if no read is queued."""
+        """Group the queued reads into one ReadIndex request to `leader_id`. Return its id, or None if no read is
+        queued.
+        """
         if not self._open:
             return None
         number = self.new_question()
@@ -198,7 +200,10 @@ class Barriers:
         return again
 
     def confirmed(self, index: int, on_done: OnBarrier) -> Barrier:
-        """Add a read that needs no request and only waits until `index` is applied. Raises Overloaded."""
+        """Add a linearizable read that needs no ReadIndex request and only waits until `index` is applied.
+
+        Raises Overloaded.
+        """
         barrier = self.add(on_done)
         del barrier.group[barrier]
         barrier.group = {barrier: None}

@@ -268,7 +268,7 @@ def _check_can_abandon(restore: int, best: Survivor, survivors: Sequence[Survivo
     if beyond:
         raise FailedPrecondition(
             f"{_names(beyond)} already applied the restore that {best.node_id} is waiting for: leave"
-            f" {best.node_id} out, and the restore is preserved"
+            f" {best.node_id} out of the recovery to keep the restored data"
         )
 
 
@@ -283,7 +283,7 @@ def _names(names: Iterable[str]) -> str:
 
 def _check_same_cluster(survivors: Sequence[Survivor]) -> None:
     if not survivors:
-        raise InvalidArgument("specify the data directories or the reports of all survivors", field="data-dir")
+        raise InvalidArgument("specify the data directories or the reports of all surviving nodes", field="data-dir")
     ids = [survivor.node_id for survivor in survivors]
     for node_id in ids:
         if ids.count(node_id) > 1:

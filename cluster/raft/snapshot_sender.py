@@ -70,7 +70,8 @@ class _Transfer:
     """A snapshot transfer to one member.
 
     begun: the member has responded to the offer.
-    acknowledged, next: the byte offsets that the member has confirmed, and that is sent next.
+    acknowledged: the number of bytes that the member has confirmed.
+    next: the offset of the next byte to send.
     goal: the offset that the member must acknowledge by the time `judged_s`, or the next waiting member is served.
     """
 

@@ -145,7 +145,7 @@ class StateMachine:
         return combine_digests(self._meta.outcomes, self._meta.content)
 
     def digest_at(self, index: int) -> bytes | None:
-        """Return the state digest after the entry at `index`, or None if it is not retained."""
+        """Return the digest of the state after the log entry at `index`, or None if that digest is no longer kept."""
         return self._digests.get(index)
 
     @property
@@ -241,7 +241,7 @@ class StateMachine:
         return max(int(_U64.unpack_from(stored)[0]), self._meta.restored_at)
 
     def has_expired(self, recorded_ms: int, now_ms: int) -> bool:
-        """Return whether a request record written at `recorded_ms` has expired."""
+        """Return whether a request id stored for deduplication at the cluster time `recorded_ms` has expired."""
         return now_ms - recorded_ms > self.request_window_ms
 
     def _remembered(self, request_key: bytes, now_ms: int) -> bytes | None:

@@ -22,7 +22,12 @@ def log_is_up_to_date(*, candidate_term: int, candidate_index: int, last_term: i
 
 
 def grants_pre_vote(*, asked_term: int, own_term: int, up_to_date: bool, votes_held: bool) -> bool:
-    """Return whether this node would vote for the candidate."""
+    """Return whether this node grants a pre-vote, that is, whether it would vote for the candidate.
+
+    asked_term: the term in the candidate's request.
+    up_to_date: the candidate's log is at least as up to date as the local log.
+    votes_held: this node currently grants no votes, for example because it recently heard from a leader.
+    """
     return asked_term > own_term and up_to_date and not votes_held
 
 

@@ -34,7 +34,11 @@ class InconsistentState(Exception):
 
 
 class BacklogPart(msgspec.Struct, frozen=True):
-    """The changes of consecutive entries. at: the last entry. ahead: revision minus log index at that entry."""
+    """The changes of consecutive log entries, to be sent to a secondary.
+
+    at: the position of the last of those entries.
+    ahead: the revision minus the log index at that entry.
+    """
 
     changes: tuple[Change, ...]
     at: Position

@@ -77,7 +77,10 @@ def extent_of(mode: Mode, chosen: Filter) -> Extent:
 
 
 def _parts(chosen: Filter) -> list[tuple[bytes, bool]]:
-    """Partition the key space into (start key, included) pairs. Prefixes are nested or disjoint; the longest wins."""
+    """Split the storage key space into the ranges that a paths filter includes and excludes.
+
+    Return (first key, included) pairs. The filter's prefixes are nested or disjoint, and the longest match wins.
+    """
     rules = dict.fromkeys(chosen.without, False) | dict.fromkeys(chosen.within, True)
     parts = {b"": True}
     enclosing: list[tuple[bytes | None, bool]] = [(None, True)]

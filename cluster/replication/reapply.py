@@ -53,7 +53,8 @@ class Reapplier:
                 await self._receiver.reached(proposed.revision)
         except TimeoutError:
             raise OutcomeUnknown(
-                "the primary's result has not been replicated back yet: list the changes again"
+                "the primary processed the re-applied changes, but its result has not been replicated back"
+                " yet: list the changes again"
             ) from None
         return bool(proposed.applied)
 
@@ -66,7 +67,10 @@ class Reapplier:
         request = wire.decode(payload, wire.Propose)
         extent, batch = self._source.check(request, caller), request.batch
         if extent.first != FIRST_KEY or batch.replicated is not None or not all(map(extent.has, batch.written)):
-            raise FailedPrecondition("this secondary may not write these records: send the request to the primary")
+            raise FailedPrecondition(
+                "this secondary may not write these records, because they are outside the data that it"
+                " replicates: send the request to the primary"
+            )
         outcome = await self._propose(batch, timeout_s=COMMIT_S)
         # The caller waits for a revision of this cluster. On a performance secondary, the outcome has its primary's.
         applied = outcome.revision if isinstance(outcome, Applied) else 0

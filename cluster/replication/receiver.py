@@ -167,7 +167,7 @@ class Receiver:
         return 0.0
 
     def rest(self) -> Callable[[float], Awaitable[None]]:
-        """Return a sleep function for one loop. `wake` interrupts the sleep, even if it was called during the step."""
+        """Return a sleep function for a background loop. A call to `wake` ends its current or next sleep."""
         woken = asyncio.Event()
         self._woken.append(woken)
 

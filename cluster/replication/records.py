@@ -227,7 +227,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         return self if self.role is Role.SECONDARY else self.upstream
 
     def part(self, mode: Mode) -> ReplicationState | None:
-        """Return the state that applies to a replication mode, or None."""
+        """Return the part of the replication state that applies to a mode (DR or performance), or None."""
         if self.role is Role.SECONDARY:
             return self if self.mode is mode else None
         return self.upstream if self.upstream is not None and mode is Mode.PERFORMANCE else self

@@ -248,7 +248,7 @@ class Replication:
         self.receiver.wake()
 
     async def _reported(self, reported: wire.Reported) -> None:
-        """Handle the primary's response to a report."""
+        """Handle the primary's response to this secondary's status report."""
         await self.transitions.apply_primary_report(reported)
         self._siblings_reached = (
             reported.replicated
@@ -356,8 +356,8 @@ class Replication:
                 extent = extent_of(Mode.PERFORMANCE, filters[secondary])
         if not all(map(extent.has, written)):
             raise FailedPrecondition(
-                "this secondary may not write that, because its paths filter excludes the mount or namespace: send the"
-                " request to the primary"
+                "this secondary may not write the data, because its paths filter excludes the mount or"
+                " namespace: send the request to the primary"
             )
         return batch
 
@@ -382,6 +382,7 @@ class Replication:
         )
         if not any(not proven or authority in fingerprints(known_site.authority) for known_site in known):
             raise FailedPrecondition(
-                "the promoted cluster was revoked here, or never replicated with this cluster, so it does not supersede"
-                " it: run `revoke-secondary` at the promoted cluster to stop the announcement"
+                "the promoted cluster was revoked here, or never replicated with this cluster, so this"
+                " cluster will not become its secondary: run `revoke-secondary` at the promoted cluster to"
+                " stop the announcement"
             )

@@ -113,11 +113,11 @@ class Reporter:
         return max(0.0, EVERY_S - (self._runtime.monotonic() - now_s))
 
     def _track_heirs(self, bookmark: Bookmark | None) -> int:
-        """Return a revision of the primary that all of this cluster's DR secondaries have reached, or 0 if none is
-        known.
+        """Return how far this secondary's own DR secondaries have replicated, as a revision of the primary; 0 if
+        unknown.
 
-        The DR secondaries report their progress in this cluster's revisions, not the primary's. A _Checkpoint pairs the
-        two numbers: once all DR secondaries have reached its own revision, they also have its revision of the primary.
+        They report their progress in this cluster's revisions. Each _Checkpoint maps one of those to a revision of the
+        primary, and the result comes from the latest checkpoint that all of them have reached.
         """
         if bookmark is None:
             return 0

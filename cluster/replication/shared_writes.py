@@ -140,8 +140,8 @@ class SharedWrites:
                 outcome = await self._shared(shared, timeout_s)
         except TimeoutError:
             raise OutcomeUnknown(
-                "the primary did not confirm the write in time, or it has not come back yet: retry it with the same"
-                " request id"
+                "the primary did not confirm the write in time, or the write has not been replicated back to"
+                " this secondary yet: retry it with the same request id"
             ) from None
         if two_parts and isinstance(outcome, Duplicate):
             return Duplicate(await self._resume(outcome.response))
@@ -150,8 +150,11 @@ class SharedWrites:
         return outcome
 
     async def duplicate_of(self, request_key: bytes) -> bytes | None:
-        """Return the recorded response of a request. The leader first completes a write of which only the shared part
-        is committed, and raises OutcomeUnknown if it cannot."""
+        """Return the response that was recorded for an already applied request id, to answer a retry.
+
+        If an earlier attempt was committed only at the primary, the leader first commits its local part, and raises
+        OutcomeUnknown if it cannot.
+        """
         response = self._raft.state.duplicate_of(request_key)
         if response is not None or not self._raft.leader_term():
             return response
@@ -159,7 +162,7 @@ class SharedWrites:
         return None if recorded is None else await self._resume(recorded)
 
     async def _resume(self, recorded: bytes) -> bytes:
-        """Commit the local part of an earlier attempt, and return that attempt's response."""
+        """Finish a write that an earlier attempt committed only at the primary, and return that attempt's response."""
         part = wire.decode(recorded, _LocalPart)
         batch = part.batch
         local = batch.replicated is None and all(key < _SHARED for key in batch.written)

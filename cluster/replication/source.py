@@ -158,7 +158,7 @@ class Source:
         return wire.FilterChange(chosen.added, extent.excluded_ranges())
 
     async def _pace(self, request: wire.Pull) -> None:
-        """Delay the response if the previous one was just sent and the secondary is keeping up."""
+        """Delay the response to a pull if the previous response was just sent and the secondary is keeping up."""
         early_s = self._answered_s.get(request.secondary, float("-inf")) + PACE_S - self._runtime.monotonic()
         if early_s > 0 and request.wait_ms and self._head - request.index < PACED_ENTRIES:
             await asyncio.sleep(early_s)
@@ -281,7 +281,8 @@ class Source:
         sites = (secondary.site, *secondary.heirs)
         if proven and not any(authority in fingerprints(site.authority) for site in sites):
             raise FailedPrecondition(
-                "the secondary with this ID is another cluster: see the primary's replication status"
+                "the secondary registered under this ID is another cluster, with a different CA: see the"
+                " primary's replication status"
             )
         return replication_state, secondary
 
@@ -306,7 +307,10 @@ class Source:
             replication_state.shared_epochs[-1].id,
         ):
             # The secondary learns of the promotion with its next report, and retains its data before it copies.
-            raise Unavailable("this cluster now follows a promoted cluster: the copy starts after the next report")
+            raise Unavailable(
+                "this cluster now follows a promoted cluster: the full copy starts after the secondary's next"
+                " status report"
+            )
         if replication_state.stop_writes_after_s and secondary.id in replication_state.announce_to:
             # With this epoch's data it could be promoted, and the fence does not count it yet.
             raise Unavailable("the primary has not yet recorded that this secondary follows it: wait a few seconds")

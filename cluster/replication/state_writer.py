@@ -69,8 +69,10 @@ class ReplicationStateWriter:
         return epochs.successor(before, after=after, random_bytes=self._runtime.random_bytes)
 
     def _fence(self) -> Batch:
-        """Return a batch that makes all in-flight writes conflict, by rewriting the keyring that they have as a
-        precondition."""
+        """Return a batch that rewrites the keyring record, so that all writes in flight conflict.
+
+        Every write has that record's revision as a precondition.
+        """
         keyring = self._raft.state.get(KEYRING_KEY)
         assert keyring is not None, "a cluster that replicates has keys"
         return Batch(puts=(Put(KEYRING_KEY, keyring.value),))

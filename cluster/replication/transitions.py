@@ -127,6 +127,8 @@ class Transitions(Secondaries):
         An existing secondary first saves the data that the new primary lacks. A performance secondary keeps its DR
         secondaries.
 
+        known: the new primary's history of promotions.
+        name: this cluster's secondary ID at the new primary.
         taken_over: the batch that adopts the primary's keys.
         upstream: set if the primary is itself a performance secondary.
         """

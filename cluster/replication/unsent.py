@@ -138,4 +138,7 @@ def _numbered(state: StateMachine) -> Iterator[tuple[int, UnsentPart]]:
         try:
             yield int(key[-9:-5], 16), msgspec.msgpack.decode(stored[8:], type=UnsentPart)
         except MALFORMED:
-            raise Corruption("the retained unsent data does not parse: restore this node from its peers") from None
+            raise Corruption(
+                "the record of unreplicated changes saved after a failover does not parse: restore this node from"
+                " its peers"
+            ) from None

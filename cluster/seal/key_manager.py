@@ -144,7 +144,10 @@ class KeyManager:
         self.seen = KeyStatistics(term=term.term, terms=term.terms, encryptions=reserved, reencryption=progress)
 
     def _due(self, policy: KeyPolicy, reserved: int) -> str:
-        """Return the reason why a rotation is due, or an empty string."""
+        """Return the reason why the data encryption key is due for rotation, or an empty string.
+
+        reserved: an upper bound on the number of encryptions under the active key term.
+        """
         term = rotation.key_term(self._seal)
         if reserved + self._block > policy.max_encryptions:
             return "count"

@@ -110,7 +110,7 @@ class KeySender:
         calls.serve(ASK_CALL, self._on_request)
 
     async def _on_request(self, caller: str, payload: bytes) -> bytes:
-        """Handle a member's request for the root key."""
+        """Handle a sealed member's request for the root key."""
         return await self._reported("asked", caller, self._serve_request(caller, payload))
 
     async def _serve_request(self, caller: str, payload: bytes) -> bytes:

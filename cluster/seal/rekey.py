@@ -311,7 +311,7 @@ class Rekey:
     async def _activate(self, view: CeremonyView[RekeyRecord], pending: SealConfig, root_key: bytes) -> RekeyStatus:
         rotation = self._rotation() if _active_record(view).rotate_root_key else None
         if rotation is None and not self._holds(root_key):
-            raise Corruption("the new seal holds a different root key than this node: cancel the rekey")
+            raise Corruption("the new key shares unlock a different root key than this node holds: cancel the rekey")
         record, seen = view.record, view.seal_revision
         for _ in range(_ATTEMPTS_MAX):
             self._store.delete(view)
@@ -331,7 +331,7 @@ class Rekey:
 
     def _rotation(self) -> RootRotation:
         if self._root_rotation is None:
-            raise FailedPrecondition("this node cannot rotate the root key: run a rekey without that option")
+            raise FailedPrecondition("this node cannot rotate the root key: run a rekey without root key rotation")
         return self._root_rotation
 
     def _holds(self, root_key: bytes) -> bool:

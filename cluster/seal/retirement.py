@@ -65,10 +65,10 @@ class _Sweep:
 
 @dataclass(frozen=True)
 class _Ownership:
-    """The records that this cluster may write.
+    """The range of records that this cluster may re-encrypt. A secondary must not rewrite its primary's records.
 
     end: the first key that belongs to the primary; None on a primary.
-    guard: the precondition under which this holds.
+    guard: a precondition that fails if the replication state, and with it this range, has changed.
     """
 
     end: bytes | None

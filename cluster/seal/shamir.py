@@ -55,9 +55,11 @@ def split(secret: bytes, shares: int, threshold: int, random_bytes: Callable[[in
     if not secret:
         raise ValueError("the secret is empty")
     if not 1 <= shares <= SHARES_MAX:
-        raise ValueError(f"{shares} shares; 1 to {SHARES_MAX} allowed")
+        raise ValueError(f"cannot split a secret into {shares} shares; 1 to {SHARES_MAX} allowed")
     if not 1 <= threshold <= shares or (threshold == 1 and shares > 1):
-        raise ValueError(f"a threshold of {threshold} for {shares} shares; 2 to the number of shares allowed")
+        raise ValueError(
+            f"a threshold of {threshold} is invalid for {shares} shares; 2 to the number of shares allowed"
+        )
     length = len(secret)
     # Every coefficient is uniform, the highest one too: excluding zero there would make some secrets less likely.
     coefficients = [int.from_bytes(secret, "big")]

@@ -39,6 +39,6 @@ def make_share_set(
 
 
 def _check_recovers(cores: Sequence[bytes], threshold: int, share_key: bytes) -> None:
-    """Verify the shares before anything depends on them: they are the only way to the root key."""
+    """Verify that the newly generated shares (`cores`) reconstruct `share_key`, before anything depends on them."""
     assert shamir.combine(cores[:threshold]) == share_key, "the first shares do not recover the key"
     assert shamir.combine(cores[-threshold:]) == share_key, "the last shares do not recover the key"

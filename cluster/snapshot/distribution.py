@@ -282,7 +282,7 @@ class Distribution:
             await self._remove(sha256, came)
 
     async def _remove(self, sha256: bytes, came: float) -> None:
-        """Remove a file and any content staged from it, unless the file was used in the meantime."""
+        """Remove a snapshot file and any records unpacked from it, unless its modification time is no longer `came`."""
         async with self._preparing:
             if await self.work(lambda: self.spool.remove_unused(sha256, came)):
                 _log.info("snapshot_file_removed", sha256=sha256.hex())

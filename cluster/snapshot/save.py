@@ -232,7 +232,7 @@ class _SnapshotJob:
         self._store = self._copied.copy.open()
         machine = StateMachine(self._store)
         if machine.applied != self._copied.at:
-            raise Corruption("a copy of the state has a different log position than the state had")
+            raise Corruption("the copy of the state for the snapshot is not at the log position at which it was taken")
         seal = machine.get(SEAL_KEY)
         return None if seal is None else seal.value
 
@@ -268,7 +268,9 @@ def _read_block(records: Iterator[tuple[bytes, bytes]], slices: int) -> Block:
         key = stored_key[len(DATA) :]
         name = CLASSES.get(key[:1])
         if name is None or len(stored) < 8:
-            raise Corruption("a record of the state has a key or a value in an unknown format")
+            raise Corruption(
+                "a stored record has a key or a value in an unknown format, so the snapshot cannot be saved"
+            )
         parts.append(encode_record(key, stored[8:]))
         counts[name] = counts.get(name, 0) + 1
         size += len(parts[-1])

@@ -40,7 +40,7 @@ class Spool:
         return self._folder / (sha256.hex() + SUFFIX)
 
     def use(self, sha256: bytes) -> bool:
-        """Update a file's timestamp, and return whether it exists."""
+        """Mark a snapshot file as in use by updating its modification time, and return whether it exists."""
         try:
             os.utime(self.path(sha256))
         except FileNotFoundError:

@@ -214,7 +214,7 @@ class _Renderer:
 
 
 class _Scope(dict[str, Any]):
-    """The variables of one block. outer: those of the enclosing block."""
+    """The template variables of one block. `outer` holds those of the enclosing block."""
 
     def __init__(self, outer: dict[str, Any]) -> None:
         super().__init__()

@@ -29,7 +29,7 @@ class Variable:
 
 @dataclass(frozen=True)
 class Fields:
-    """A chain of field accesses, such as `.Data.user`. arguments: those of the last name, if that is a method."""
+    """A chain of field accesses, such as `.Data.user`. If the last name is a method, `arguments` are passed to it."""
 
     of: Expression
     names: tuple[str, ...]
@@ -143,7 +143,11 @@ class _Reader:
         self._parentheses = 0
 
     def body(self, *, within: int, loops: int = 0) -> tuple[Sequence[Node], Token | None]:
-        """Parse nodes up to an `else` or `end`, which is consumed and returned. within: the nesting depth."""
+        """Parse template nodes up to an `else` or `end`, which is consumed and returned.
+
+        within: the nesting depth of blocks.
+        loops: the number of enclosing `range` actions.
+        """
         if within > 64:
             refuse("blocks are nested more than 64 levels deep", self._next.line)
         nodes: list[Node] = []
@@ -241,7 +245,7 @@ class _Reader:
         return shown
 
     def _declared(self, most: int = 1) -> tuple[tuple[str, ...], Expression]:
-        """Parse `$a, $b := pipeline`, or a pipeline alone."""
+        """Parse a pipeline that may start by declaring up to `most` variables, as in `$a, $b := pipeline`."""
         self._space()
         begun, names = self._at, list[str]()
         while self._next.kind == "variable" and len(names) < most:

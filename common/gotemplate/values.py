@@ -129,7 +129,10 @@ def float_text(value: float, plain_exponents: range = range(-4, 6)) -> str:
 
 
 def _comparable(one: Any, other: Any) -> tuple[Any, Any]:
-    """Let a secret's number be compared with a number, although Go compares it only with strings."""
+    """Prepare two values for comparison, so that a JSON number from a secret can be compared with a number.
+
+    Go itself holds such a number as text, and compares it only with strings.
+    """
     return (numeric(one), numeric(other)) if is_number(one) or is_number(other) else (one, other)
 
 

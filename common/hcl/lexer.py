@@ -60,7 +60,7 @@ class Lines:
 
 
 def refuse(at: int, what: str) -> Never:
-    """Raise HclError for an offset."""
+    """Raise HclError with the message `what` for the offset `at` in the text."""
     raise HclError(at, what)
 
 
@@ -92,7 +92,7 @@ def tokenize_with_comments(text: str) -> Iterator[Token]:
 
 
 def _refuse_at(text: str, at: int) -> Never:
-    """Raise the reason why no token follows an offset, after white space and comments."""
+    """Raise HclError explaining why the text at offset `at`, after white space and comments, is not a valid token."""
     if (space := _TRIVIA.match(text, at)) is not None:
         at = space.end()
     if text.startswith('"', at):

@@ -74,7 +74,10 @@ class AwsKmsProvider:
             ) from None
         entry = self._credentials
         if not entry.endpoint and url_risks("endpoint", self._endpoint):
-            raise ProviderError(Health.MISCONFIGURED, "plain HTTP is used only if node.yaml also names the endpoint")
+            raise ProviderError(
+                Health.MISCONFIGURED,
+                "the KMS endpoint uses plain HTTP, which is allowed only if node.yaml also names the endpoint",
+            )
         try:
             session = boto3.session.Session(profile_name=entry.profile or None)
             client = session.client(

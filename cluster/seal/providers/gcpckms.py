@@ -132,7 +132,7 @@ def _error_of(code: str, *, unwraps: bool) -> ProviderError:
 
 def _check_part(text: str) -> None:
     if not _PART.fullmatch(text):
-        raise ValueError("must be the name alone, without slashes")
+        raise ValueError("must be the short name, without slashes, and not the full resource name")
 
 
 def _open(parameters: Mapping[str, str], credentials: GcpCkmsCredentials, spent: str) -> GcpCkmsProvider:

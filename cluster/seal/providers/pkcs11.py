@@ -66,7 +66,9 @@ class Pkcs11Provider(Pkcs11Token):
             message = "the token holds no AES key with that label; restore the key to the token"
             raise ProviderError(Health.WRONG_KEY, message) from None
         except library.MultipleObjectsReturned:
-            raise ProviderError(Health.MISCONFIGURED, "the token holds several AES keys with that label") from None
+            raise ProviderError(
+                Health.MISCONFIGURED, "the token holds several AES keys with the configured key label"
+            ) from None
         except library.PKCS11Error as error:
             raise error_of(error, "find the key") from None
 

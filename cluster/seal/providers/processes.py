@@ -117,7 +117,7 @@ async def kill(process: asyncio.subprocess.Process) -> None:
 def _wiped() -> Iterator[bytearray]:
     """Yield a buffer for a message that contains a key, and zero it afterwards.
 
-    Memory that is only freed may belong to another object by the time the node is sealed, and is then never wiped.
+    Freeing the buffer is not enough: its memory could be reused by another object, and sealing would not wipe it.
     """
     message = bytearray(ANSWER_BYTES_MAX)
     try:

@@ -25,7 +25,7 @@ class RefusedCredentials:
         return self._spent.get(name, "")
 
     def remember(self, name: str, digest: str) -> None:
-        """Store a provider's digest. An empty digest deletes the entry."""
+        """Store the digest of the credential that the provider `name` rejected. An empty digest deletes the entry."""
         self._change({**self._spent, name: digest})
 
     def keep(self, names: Collection[str]) -> None:

@@ -88,7 +88,11 @@ class TransitProvider:
             headers["X-Vault-Namespace"] = self._namespace
         address = urlsplit(self._address)
         if address.scheme != "https" and not self._credentials.address:  # a replicated address must not bypass ca_file
-            raise ProviderError(Health.MISCONFIGURED, "plain HTTP is used only if node.yaml also names the address")
+            raise ProviderError(
+                Health.MISCONFIGURED,
+                "the transit server's address uses plain HTTP, which is allowed only if node.yaml also names the"
+                " address",
+            )
         host = address.netloc if address.port else f"{address.netloc.rstrip(':')}:{_PORT}"
         url = f"{address.scheme}://{host}{path}"
         limits = http.Limits(CALL_TIMEOUT_S, _ANSWER_BYTES_MAX, SOCKET_TIMEOUT_S, truncate=True)

@@ -149,7 +149,8 @@ class ProviderWraps:
         return envelope.unseal(record.wrap, wrapping_key, binding)
 
     async def check(self, record: ProviderRecord) -> None:
-        """Verify that a provider decrypts its wrap and that the root key in it decrypts the keyring.
+        """Verify that an auto-unseal provider decrypts its copy of the root key, and that this key decrypts the
+        keyring.
 
         Raises ProviderError; Sealed if the node was sealed meanwhile and must not see the root key; or Corruption if
         the keyring is missing.
