@@ -169,7 +169,7 @@ async def test_the_login_form_of_azure_is_limited() -> None:
     azure = AzureGateway(_interceptor(), (await CoreNode().bootstrap()).core.handle, AzureConfig())
     sent = await _respond(azure, "/adfs/oauth2/token", b"a=" + b"%" * UNAUTHENTICATED_BYTES_MAX, {"host": "vault"})
     assert sent[0]["status"] == 400
-    assert b"the form is larger" in sent[1]["body"]
+    assert b"the login form is too large" in sent[1]["body"]
 
 
 async def test_a_grpc_message_with_a_list_is_limited_before_it_is_decoded() -> None:
