@@ -45,8 +45,10 @@ def validate_config(config: AutopilotConfig) -> AutopilotConfig:
     """Validate the configuration and return it. Raises InvalidArgument."""
     try:
         msgspec.msgpack.decode(msgspec.msgpack.encode(config), type=AutopilotConfig)
-    except MALFORMED:
-        raise InvalidArgument("a value in the autopilot configuration is out of range", field="configuration") from None
+    except MALFORMED as error:
+        raise InvalidArgument(
+            f"a value in the autopilot configuration is out of range: {error}", field="configuration"
+        ) from None
     if config.dead_server_last_contact_threshold_s < DEAD_THRESHOLD_MIN_S:
         raise InvalidArgument(
             "dead_server_last_contact_threshold must be at least 1m", field="dead_server_last_contact_threshold"

@@ -144,7 +144,7 @@ class AuditTrail:
             self._audit_caller = describe(self._hasher, self._request.token)
 
     def audit_context(self) -> AuditContext:
-        """Return the state that all requests with this token and path share."""
+        """Return the audit devices and caller details, to cache for later requests with this token and path."""
         return AuditContext(
             self._broker,
             self._hasher,

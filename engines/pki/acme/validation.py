@@ -35,7 +35,9 @@ _ADDRESSES_MAX = 4
 class Challenge:
     """A challenge to validate. host: a DNS name or IP address. answer: the key authorization.
 
-    resolver: the "address:port" of a DNS server, or empty for the system's. allowed: see `is_address_allowed`."""
+    resolver: the "address:port" of a DNS server, or empty for the system's.
+    allowed: the networks that validation may connect to (see `is_address_allowed`).
+    """
 
     kind: str
     host: str

@@ -186,7 +186,11 @@ async def role_of(view: StorageView, issuer: str) -> tuple[str, Role]:
     name = named.role if named else issuer
     role = await records.find(view, f"roles/{name}", Role)
     if role is None:
-        raise InvalidArgument("the policy's issuer is unknown: create a role with that name", field="issuer")
+        raise InvalidArgument(
+            "the certificate policy's issuer refers to a PKI role that does not exist: create that role, or choose"
+            " another issuer",
+            field="issuer",
+        )
     return name, role
 
 
