@@ -20,8 +20,8 @@ MUTANTS = (
         "workers_hold_a_lease",
         "a worker returns a secret that was overwritten through another process",
         _PROXIES,
-        'on their way to this process."""\n        return False',
-        'on their way to this process."""\n        return True',
+        'the latest writes yet."""\n        return False',
+        'the latest writes yet."""\n        return True',
         _WAITS,
     ),
     Mutant(
@@ -84,8 +84,8 @@ MUTANTS = (
         "workers_omit_preconditions",
         "a revoked token writes through a worker that has cached it",
         _PROXIES,
-        'all of its preconditions."""\n        return None',
-        'all of its preconditions."""\n        return 0',
+        'keep all preconditions."""\n        return None',
+        'keep all preconditions."""\n        return 0',
         _unit("a_write_conflicts_with_a_revocation_that_the_worker_has_not_heard_of"),
     ),
     Mutant(

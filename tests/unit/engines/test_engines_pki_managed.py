@@ -54,7 +54,7 @@ async def test_a_renewal_that_fails_is_shown_and_tried_again() -> None:
     await work(node)
     number, _, failed = await kept(node)
     assert number == 1
-    assert "create a role with that name" in failed
+    assert "a PKI role that does not exist" in failed
     await node.ask("update", "pki/roles/r", role)
     await work(node)
     assert (await kept(node))[0] == 1
