@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import itertools
 import json
 import os
 import secrets
@@ -18,8 +19,10 @@ from pathlib import Path
 from holdfast.client.parent_watch import kill_on_exit
 
 LOOPBACK = "127.0.0.1"
-PORTS = range(12_000, 32_000)
+PORTS = range(22_000, 32_000)
 """The range from which the ports of local clusters are chosen."""
+
+_port_positions = itertools.count(secrets.randbits(32))
 
 
 class LocalClusterError(Exception):
@@ -39,18 +42,20 @@ def daemon_command() -> list[str]:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return distinct loopback ports that are currently free.
+    """Return distinct loopback ports that are currently free. Raises LocalClusterError if there are too few.
 
     They are below the ephemeral range, so that an outgoing connection cannot take one before the node binds it.
+    Successive calls continue through the range, because an earlier caller may not have bound its ports yet.
     """
-    with contextlib.ExitStack() as stack:
-        chosen: list[int] = []
-        while len(chosen) < count:
-            sock = stack.enter_context(socket.socket())
-            with contextlib.suppress(OSError):  # in use: try another
-                sock.bind((LOOPBACK, secrets.choice(PORTS)))
-                chosen.append(int(sock.getsockname()[1]))
-        return chosen
+    chosen: list[int] = []
+    positions = itertools.islice(_port_positions, len(PORTS))
+    while len(chosen) < count:
+        if (position := next(positions, None)) is None:
+            raise LocalClusterError(f"fewer than {count} ports from {PORTS[0]} to {PORTS[-1]} are free")
+        with socket.socket() as sock, contextlib.suppress(OSError):  # in use: try the next
+            sock.bind((LOOPBACK, PORTS[position % len(PORTS)]))
+            chosen.append(int(sock.getsockname()[1]))
+    return chosen
 
 
 _EACH_COMMAND = """

@@ -36,8 +36,9 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
-# Tests that run beside each other draw their ports from different ones: a port is free while its node is started again.
-local_node.PORTS = local_node.PORTS[
+# A port looks free until its node has started. So each test process has its own ports, and none of them is in the range
+# of the programs that tests start, such as `make run` and the chaos harness.
+local_node.PORTS = range(12_000, local_node.PORTS.start)[
     int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) :: int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 ]
 

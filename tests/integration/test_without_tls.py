@@ -69,7 +69,7 @@ class Pods:
             node = subprocess.Popen(command, stderr=sink, env=self.environment(number) | variables)
         try:
             eventually(lambda: '"ready"' in log.read_text() or node.poll() is not None, "the node starts", 120)
-            assert "ui: ignored" in log.read_text()
+            assert node.poll() is None, log.read_text()
             yield hvac.Client(self.url(number), token="")
         finally:
             node.terminate()
