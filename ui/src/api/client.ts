@@ -1,0 +1,174 @@
+/** The client of the Vault-compatible HTTP API. Paths are relative to /v1/ and not encoded. */
+import { currentNamespace, encodePath, type Query } from "../app/router";
+import { session } from "../app/session";
+import { isJsonObject, type JsonObject, parseJson, stringifyJson } from "../lib/json";
+import { Store } from "../lib/store";
+
+const TIMEOUT_MS = 60_000;
+
+export class ApiError extends Error {
+  /** `status` is 0 if the node did not respond. `body` is the parsed response, if any. */
+  constructor(
+    readonly status: number,
+    message: string,
+    readonly path = "",
+    readonly body?: JsonObject,
+  ) {
+    super(message);
+  }
+}
+
+export const hasStatus = (error: unknown, status: number): boolean =>
+  error instanceof ApiError && error.status === status;
+export const isDenied = (error: unknown): boolean => hasStatus(error, 403);
+export const isNotFound = (error: unknown): boolean => hasStatus(error, 404);
+export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
+
+export interface WrapInfo {
+  token: string;
+  accessor: string;
+  ttl: number;
+  creation_time: string;
+  creation_path: string;
+}
+
+export interface Envelope<T> {
+  data: T;
+  auth?: JsonObject | null;
+  wrap_info?: WrapInfo | null;
+  warnings?: string[] | null;
+  lease_id?: string;
+  lease_duration?: number;
+  renewable?: boolean;
+}
+
+export interface Options {
+  query?: Query;
+  /** Sent as JSON, except that a Blob is sent as it is. */
+  body?: unknown;
+  /** Replaces the selected namespace; "" is the root namespace. */
+  namespace?: string;
+  /** Replaces the session's token; "" sends no token. */
+  token?: string;
+  headers?: Record<string, string>;
+  signal?: AbortSignal;
+  timeoutMs?: number;
+}
+
+/** A control group holds the request until it is approved. */
+export class ApprovalRequired extends ApiError {
+  constructor(
+    path: string,
+    readonly wrapInfo: WrapInfo,
+  ) {
+    super(403, `This request needs approval. Give the approvers this accessor: ${wrapInfo.accessor}`, path);
+  }
+}
+
+/** The last failure of a request with the session's token. The application then checks the token and the seal. */
+export const lastFailure = new Store<ApiError | null>(null);
+
+/** Send a request and return the response, whatever its status. Throws ApiError if the node does not respond. */
+export async function send(method: string, path: string, options: Options = {}): Promise<Response> {
+  // The browser would resolve these segments, and so send the request to a different path than the screen shows.
+  if (path.split("/").some((segment) => segment === "." || segment === "..")) {
+    throw new ApiError(400, 'A path cannot contain the segments "." or "..".', path);
+  }
+  const { body, token = session.value?.token, namespace = currentNamespace() } = options;
+  const search = new URLSearchParams();
+  for (const [name, value] of Object.entries(options.query ?? {})) {
+    if (value !== undefined && value !== "") search.set(name, String(value));
+  }
+  if (/[^\x20-\x7e]/.test(`${token}${namespace}`)) {
+    throw new ApiError(400, "A token or namespace can contain only printable ASCII characters.", path);
+  }
+  const headers = new Headers(options.headers);
+  if (token) headers.set("X-Vault-Token", token);
+  if (namespace) headers.set("X-Vault-Namespace", namespace);
+  if (body !== undefined && !(body instanceof Blob)) {
+    headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
+  }
+  const timeout = AbortSignal.timeout(options.timeoutMs ?? TIMEOUT_MS);
+  try {
+    return await fetch(`/v1/${encodePath(path)}${search.size ? `?${search}` : ""}`, {
+      method,
+      headers,
+      body: body === undefined || body instanceof Blob ? body : stringifyJson(body),
+      cache: "no-store",
+      redirect: "error",
+      signal: options.signal ? AbortSignal.any([options.signal, timeout]) : timeout,
+    });
+  } catch (error) {
+    if (options.signal?.aborted) throw error;
+    throw new ApiError(0, "The node did not respond. Check your connection and that the node is running.", path);
+  }
+}
+
+function parseBody(text: string): JsonObject | undefined {
+  try {
+    const body = parseJson(text);
+    return isJsonObject(body) ? body : undefined;
+  } catch {
+    return undefined; // for example, a load balancer's error page
+  }
+}
+
+/** Return the error that a failed response describes. */
+export async function errorOf(response: Response, path: string): Promise<ApiError> {
+  const body = parseBody(await response.text());
+  const errors = Array.isArray(body?.errors) ? body.errors.join("\n") : "";
+  const fallback =
+    response.status === 404 ? `Nothing exists at ${path}.` : `The node returned HTTP ${response.status}.`;
+  return new ApiError(response.status, errors || fallback, path, body);
+}
+
+/** Send a request and return the whole response body; `{}` if there is none. Throws ApiError. */
+export async function request<T = Envelope<JsonObject>>(
+  method: string,
+  path: string,
+  options: Options = {},
+): Promise<T> {
+  const response = await send(method, path, options);
+  if (!response.ok) {
+    const error = await errorOf(response, path);
+    if (options.token === undefined) lastFailure.set(error);
+    throw error;
+  }
+  const body = response.status === 204 ? {} : parseBody(await response.text());
+  if (!body) throw new ApiError(502, "The response is not a JSON object. Check the proxy in front of the node.", path);
+  return body as T;
+}
+
+async function requestData<T>(method: string, path: string, options?: Options): Promise<T> {
+  const { data, wrap_info } = await request<Envelope<T>>(method, path, options);
+  if (wrap_info) throw new ApprovalRequired(path, wrap_info);
+  return data;
+}
+
+/** Each method returns the response's `data`. Use `request` for `auth`, `wrap_info`, leases and warnings. */
+export const api = {
+  read: <T = JsonObject>(path: string, options?: Options) => requestData<T>("GET", path, options),
+  write: <T = JsonObject>(path: string, body: unknown = {}, options?: Options) =>
+    requestData<T>("POST", path, { ...options, body }),
+  patch: <T = JsonObject>(path: string, body: unknown, options?: Options) =>
+    requestData<T>("PATCH", path, { ...options, body }),
+  delete: (path: string, options?: Options) => requestData<unknown>("DELETE", path, options),
+
+  /** List a path. An empty list, which the API reports as 404, has no keys. */
+  async list<Info = JsonObject>(
+    path: string,
+    options?: Options,
+  ): Promise<{ keys: string[]; key_info?: Record<string, Info> }> {
+    try {
+      const data = await requestData<{ keys?: string[] }>("GET", path, {
+        ...options,
+        query: { ...options?.query, list: true },
+      });
+      return { ...data, keys: data?.keys ?? [] };
+    } catch (error) {
+      const errors = error instanceof ApiError ? error.body?.errors : undefined;
+      if (isNotFound(error) && Array.isArray(errors) && errors.length === 0) return { keys: [] };
+      throw error;
+    }
+  },
+};

@@ -1,0 +1,16 @@
+import type { IconNode } from "lucide";
+import type { Route } from "./router";
+
+export const GROUPS = ["Secrets", "Access", "Operations"] as const;
+
+/** An entry of the navigation, with the screens under it. */
+export interface Section {
+  title: string;
+  icon: IconNode;
+  group: (typeof GROUPS)[number];
+  /** The first screen. The entry is highlighted for every path under it. */
+  path: string;
+  routes: Route[];
+  /** API path prefixes. The entry is hidden if the token's policies grant nothing under any of them. */
+  needs?: string[];
+}

@@ -1,0 +1,21 @@
+/** The login of this browser tab. It is in sessionStorage, so it survives a reload and ends with the tab. */
+import { Store, useStore } from "../lib/store";
+
+const KEY = "holdfast.session";
+
+export interface Session {
+  token: string;
+  displayName: string;
+  /** The namespace of the login. */
+  namespace: string;
+  /** Whether the UI obtained the token by logging in. A token that the user pasted is not revoked at logout. */
+  issued: boolean;
+}
+
+export const session = new Store<Session | null>(JSON.parse(sessionStorage.getItem(KEY) ?? "null"));
+export const useSession = (): Session | null => useStore(session);
+
+session.subscribe(() => {
+  if (session.value) sessionStorage.setItem(KEY, JSON.stringify(session.value));
+  else sessionStorage.removeItem(KEY);
+});
