@@ -30,6 +30,7 @@ from holdfast.core.background.worker_pool import (
     WorkerPool,
 )
 from holdfast.core.identity.mfa.logins import mfa_mounts
+from holdfast.core.imports.engine import ImportEngine
 from holdfast.core.leases.engine import lease_mounts
 from holdfast.core.logins.engine import lockout_mounts
 from holdfast.core.mounts.diagnostics import Diagnostics
@@ -182,6 +183,7 @@ class Core:
             *documents.mounts(),
             *StoredNames(engines, lambda *query: router.find(*query)).mounts(),
             *Diagnostics(lambda table, scope: router.mounted(table, scope)).mounts(),
+            *ImportEngine(lambda: self.secondary.primary is not None).mounts(),
             *system,
         ]
         self._router = router = Router(engines, mounts, methods)

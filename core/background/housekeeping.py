@@ -17,6 +17,7 @@ from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.identity.mfa import logins as mfa_logins
 from holdfast.core.identity.mfa.logins import PENDING_PREFIX
 from holdfast.core.identity.oidc.upkeep import tidy
+from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.logins import lockout
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.tokens.tidy import page, sweep
@@ -88,6 +89,8 @@ class Housekeeper:
         more = await (self._collector.step_own(txn) if self._secondary() else self._collector.step(txn))
         if not await self._commit(txn) or more:
             return True
+        if (await import_state(self._transaction())).phase is Phase.IMPORTING:
+            return False  # a token's parent may not have been imported yet
         if self._cursor == _BEGINNING:
             dropped = self._collector.dropped  # disabling an auth method invalidates its tokens and their leases
             if self._runtime.monotonic() < self._sweep_due_s and dropped == self._swept_for:

@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
+from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease
@@ -116,6 +117,8 @@ class LeaseHooks:
         passed_on: tuple[type[Exception], ...] = (),
     ) -> Any:
         self._check_side_effects()
+        if not self.in_view(entry):
+            await check_activated(txn)
         try:
             async with asyncio.timeout(LEASE_CALL_S):
                 return await function(context, txn.view(entry.mount_view))

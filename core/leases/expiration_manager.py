@@ -17,6 +17,7 @@ import structlog
 from holdfast.cluster.beat import until_beat_s
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
@@ -159,13 +160,16 @@ class ExpirationManager:
             self._ended_tokens.begin_round()
         if self._done:
             return False
+        state = await import_state(self._transaction())
+        if state.phase is Phase.IMPORTING:  # a lease's token may not have been imported yet
+            return False
         more = await self._clear_ended_tokens()
         more = await self._run_job_step() or more
         more = await self._revoke_tokens() or more
         grace = self._runtime.monotonic() - self._since < self._grace_s
         if not grace:
             more = await self._check_due() or more
-        more = await self._queue_pending() or more
+        more = await self._queue_pending(hold_external=state.awaits_activation) or more
         self._begin()
         self._done = self._ended_tokens.all_clear and not (more or grace or self._found or at[1] is None)
         return more
@@ -265,10 +269,11 @@ class ExpirationManager:
 
     # --- revocation
 
-    async def _queue_pending(self) -> bool:
+    async def _queue_pending(self, *, hold_external: bool) -> bool:
         """Queue the oldest pending revocations of some mounts. Return whether more mounts remain.
 
         Only IDs are queued; each lease is read again before it is revoked.
+        hold_external: leave the revocations that would change an external system pending.
         """
         clock = self._runtime.monotonic()
         if not self._after and clock < self._search_at_s:
@@ -285,7 +290,7 @@ class ExpirationManager:
             pauses_s.add(0.0 if 0 < room <= len(due) else TICK_S)  # more may remain that did not fit
             self._overdue_s = max(self._overdue_s, (now - due[0][1]).total_seconds())
             entry = await store.load(view, due[0][0])
-            if room and entry is not None:
+            if room and entry is not None and not (hold_external and self._revoker.is_external(entry)):
                 ids = [lease_id for lease_id, _ in due]
                 self._queue.add(mount, ids, self._runtime.monotonic(), batchable=self._revoker.batchable(entry))
         self._search_at_s = clock + min(pauses_s, default=0.0)

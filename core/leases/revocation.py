@@ -83,6 +83,10 @@ class Revoker:
         """Return whether the leases of this entry's mount can be revoked in batches."""
         return self._hooks.in_view(entry) or self._hooks.many(entry)
 
+    def is_external(self, entry: LeaseEntry) -> bool:
+        """Return whether revoking a lease may change an external system."""
+        return not self._hooks.in_view(entry)
+
     async def revoke_leases(self, ids: Sequence[str]) -> None:
         """Revoke and delete leases, or record the failure. Raises the errors of the write; it is safe to retry.
 

@@ -262,17 +262,15 @@ class Router:
         return False
 
     def mounted(self, table: MountTable, scope: Scope) -> Sequence[MountedEngine]:
-        """Return the mounts of a namespace whose engines this node has, with their declared paths."""
+        """Return the mounts of a namespace whose engines this node has, with their public paths."""
         found = [
-            MountedEngine(
-                mount.path, mount.engine, "system", [spec for _, spec in patterns], view_prefix=_prefix(mount, scope)
-            )
+            MountedEngine(mount.path, mount.engine, "system", _public(patterns), view_prefix=_prefix(mount, scope))
             for mount, patterns in self._system.values()
             if callable(mount.view_prefix) or scope.is_root
         ]
         for path, stored in table.mounts.items():
             if (engine := self._engines.get((stored.kind, stored.type))) is not None:
-                specs = [spec for _, spec in self._patterns(engine, stored.options)]
+                specs = _public(self._patterns(engine, stored.options))
                 details = stored.description, stored.options, stored.config.listing_visibility == "unauth"
                 found.append(MountedEngine(path, engine, stored.kind.value, specs, *details, stored.records(scope)))
         return found
@@ -337,6 +335,11 @@ def _compile(engine: Engine, *, system: bool = False) -> _Patterns:
             " every_token or an action"
         )
     return patterns
+
+
+def _public(patterns: _Patterns) -> list[PathSpec]:
+    """Return the declared paths, except those that only an import uses."""
+    return [spec for _, spec in patterns if not all(operation.imports for operation in spec.operations.values())]
 
 
 def _match(patterns: _Patterns, path: Sequence[str], operation: Operation) -> tuple[PathSpec, Mapping[str, str]]:

@@ -15,6 +15,8 @@ import msgspec
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
 from holdfast.core.identity import with_identity
+from holdfast.core.imports.access import check_import_operation, check_importer
+from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.router import MatchedPath, Route, Router, parse_parameters
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, Namespaces, api_lock
@@ -93,9 +95,13 @@ class Admission:
         """Authenticate the caller and set `call.namespace_path` to the request's namespace.
 
         Raises Unauthenticated. Raises PermissionDenied if the token's entity is disabled or deleted, or if the target
-        namespace is outside the token's namespace.
+        namespace is outside the token's namespace. Raises Unavailable while an import is incomplete.
         """
         namespaces = await self._locate(call, txn)
+        state = await import_state(txn)
+        call.importing = state.phase is Phase.IMPORTING
+        if call.importing and not call.unauthenticated:
+            check_importer(state, await self._valid_token(call, txn), call.request.path)
         call.open = call.unauthenticated or (isinstance(call.found, MatchedPath) and call.found.spec.unauthenticated)
         if call.open:
             self._check_lock(namespaces, call.namespace_path)
@@ -114,6 +120,12 @@ class Admission:
             )
         self._check_lock(namespaces, call.namespace_path)
         return token
+
+    async def _valid_token(self, call: Call, txn: Transaction) -> AuthenticatedToken | None:
+        try:
+            return await self.recognize(call, txn)
+        except Unauthenticated:
+            return None
 
     async def _session(self, call: Call, txn: Transaction) -> Session:
         """Return the request's token with its identity and derived data, even if the token has expired.
@@ -287,6 +299,9 @@ class Admission:
                     txn, token, self._access_request(call, namespace_path, token, request.operation)
                 )
             raise
+        if route.spec.imports:
+            check_import_operation(await import_state(txn), token)
+            return Admitted(token, route, context)
         if call.open:
             admitted = Admitted(token, route, context)
             if operation is Operation.UPDATE and not (request.token or route.fields or route.spec.reads):
@@ -417,7 +432,7 @@ class Admission:
         """Return a request's route, handler context and effective operation."""
         route = self._routed(call)
         call.ignored, call.mount_type = route.ignored, route.mount_type
-        if route.mount is not None:
+        if route.mount is not None and not route.spec.imports:
             config = route.mount.config
             call.trail.clear_keys = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
         if route.path_spec.own:
@@ -512,7 +527,7 @@ class Admission:
         if call.guarded:
             await self._check_network(call, txn, target.path, found)
         route = self.router.resolve(found, request)
-        special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless
+        special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless or route.spec.imports
         if special or (operation.writes and not route.spec.reads):
             raise FailedPrecondition(
                 "an engine can call another mount only for read-only operations that need no more than a policy grant"

@@ -135,6 +135,7 @@ class Call:
     found: the matched path or the routing error, from the latest evaluation.
     guarded: network rules apply to the request.
     ignored, mount_type: the ignored parameters and the mount type, reported to a lenient request.
+    importing: an import is incomplete, so the request's decision must not be shared with other tokens.
     intent: the side effect to run after the commit, from the latest evaluation.
     lock_key: the name of the written object's lock; empty if the write takes none.
     lockout: the user lockout settings of the mount in `alias`.
@@ -160,6 +161,7 @@ class Call:
         "found",
         "guarded",
         "ignored",
+        "importing",
         "intent",
         "lease_name",
         "lock_key",
@@ -199,6 +201,7 @@ class Call:
         """The marker with which this request reserved one use of its limited-use token; empty if it reserved none."""
         self.noted = False
         self.guarded = False
+        self.importing = False
         self.begun: Transaction | None = None
         self.refused = False
         self.settled: Any = None

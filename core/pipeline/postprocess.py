@@ -17,6 +17,7 @@ from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.identity.mfa.codes import from_headers
 from holdfast.core.identity.mfa.logins import LoginOrigin, enforce_login_mfa
+from holdfast.core.imports.state import check_activated
 from holdfast.core.leases import revocation_jobs, store
 from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry
@@ -142,6 +143,7 @@ class Postprocessor:
             )
         call.intent, call.lease_name = None, "" if entry is None else entry.ref
         if act is not None:
+            await check_activated(txn)
             response = msgspec.structs.replace(response, act=None)
             call.intent = self._acting.intended(act, admitted, entry)
         has_content = response.data is not None or response.auth is not None or response.raw is not None

@@ -83,6 +83,9 @@ class OperationSpec:
         authorized by its own path alone.
     coalesces: this READ normally needs only a few storage lookups, so the reads of several clients may run as one
         batch. A handler that waits for anything is abandoned and runs again for its request alone.
+    imports: the operation stores data from a Vault snapshot that the public API cannot set, such as IDs or password
+        hashes. It requires a root token, works only between `sys/import/begin` and `sys/import/activate`, and is left
+        out of help and OpenAPI. It must be idempotent, because an interrupted import is run again.
     """
 
     handler: Handler
@@ -100,6 +103,7 @@ class OperationSpec:
     canonical_alias: Callable[[HandlerContext, StorageView], Awaitable[str]] | None = None
     effects: tuple[RouteEffect, ...] = ()
     coalesces: bool = False
+    imports: bool = False
 
 
 @dataclass(frozen=True)

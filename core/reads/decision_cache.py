@@ -195,7 +195,7 @@ class DecisionCache:
             return
         if call.settled is not None:  # a resumed request has no token, so its decision must not be reusable
             return
-        if call.guarded or route.mount is None or entry.num_uses:
+        if call.guarded or route.mount is None or entry.num_uses or call.importing:
             return
         token_key = self.token_key(request.token)
         session = txn.cache_peek(token_key) if request.token else _NO_SESSION

@@ -57,7 +57,8 @@ async def test_every_route_declares_its_effects_or_is_the_sole_route() -> None:
         undeclared = {
             spec.pattern
             for spec in paths
-            if not spec.unauthenticated and not all(operation.effects for operation in spec.operations.values())
+            if not spec.unauthenticated
+            and not all(operation.effects or operation.imports for operation in spec.operations.values())
         }
         assert not undeclared - sole_routes, f"{name}: use `with_effects` or `sole_routes` (core/plugin/effects.py)"
         assert not sole_routes - {spec.pattern for spec in paths}, f"{name}: `sole_routes` names a missing path"

@@ -1,0 +1,1 @@
+"""The server side of importing a Vault snapshot: the import state, and the paths that change it."""

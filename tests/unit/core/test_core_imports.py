@@ -1,0 +1,221 @@
+"""The import state: who is served in each phase, and what is held until activation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode, Recording, settled
+from support.lease_rig import LeaseRig
+
+from holdfast.core.audit import AuditBroker
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.request import Act, Consistency
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated, Unavailable
+
+DIGEST = {"digest": "a" * 64}
+EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
+
+
+class Probe:
+    """An engine with an import path, a side effect and a periodic task. `calls` lists what reached the outside."""
+
+    type = "probe"
+    help = "A test engine."
+    period_s = 10.0
+
+    def __init__(self) -> None:
+        self.calls: list[str] = []
+
+    def paths(self) -> Sequence[PathSpec]:
+        load = OperationSpec(self._load, "Import a hash.", {"hash": Text("The hash.")}, imports=True)
+        return (
+            PathSpec("import/hash", {Operation.UPDATE: load}),
+            PathSpec("rotate", {Operation.UPDATE: OperationSpec(self._rotate, "Change an external password.")}),
+        )
+
+    async def _load(self, ctx: HandlerContext, view: StorageView) -> Response:
+        view.put("hash", ctx.data["hash"].encode())
+        return Response()
+
+    async def _rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
+        async def rotate(context: Any) -> None:
+            self.calls.append("rotate")
+
+        return Response(act=Act(do=rotate))
+
+    async def periodic(self, context: PeriodicContext, view: StorageView, /) -> bool:
+        self.calls.append("periodic")
+        return False
+
+
+async def empty(node: CoreNode) -> CoreNode:
+    await node.bootstrap()
+    await node.ask("delete", "sys/mounts/secret")
+    return node
+
+
+async def importing(*engines: Any, **more: Any) -> CoreNode:
+    node = await empty(CoreNode(engines=engines, **more))
+    await node.ask("update", "sys/import/begin", DIGEST)
+    await node.ask("update", "sys/mounts/kv", {"type": "kv", "options": {"version": "1"}})
+    for engine in engines:
+        await node.ask("update", f"sys/mounts/{engine.type}", {"type": engine.type})
+    await node.ask("update", "sys/policies/acl/all", {"policy": EVERYTHING})
+    return node
+
+
+async def phase(node: CoreNode) -> str:
+    return str((await node.ask("read", "sys/import"))["state"])
+
+
+async def test_the_phases_follow_one_another_and_never_go_back() -> None:
+    node = await empty(CoreNode())
+    assert await phase(node) == "none"
+    for step, data in (("finish", DIGEST), ("activate", {})):
+        with pytest.raises(FailedPrecondition, match="has not imported"):
+            await node.ask("update", f"sys/import/{step}", data)
+    for _ in range(2):
+        assert (await node.ask("update", "sys/import/begin", DIGEST))["state"] == "importing"
+    for step in ("begin", "finish"):
+        with pytest.raises(FailedPrecondition, match="another snapshot"):
+            await node.ask("update", f"sys/import/{step}", {"digest": "b" * 64})
+    with pytest.raises(FailedPrecondition, match="incomplete"):
+        await node.ask("update", "sys/import/activate")
+    for step, data, expected in (("finish", DIGEST, "inactive"), ("activate", {}, "active")):
+        await node.ask("update", f"sys/import/{step}", data)
+        await node.ask("update", "sys/import/finish", DIGEST)
+        with pytest.raises(FailedPrecondition, match="already imported"):
+            await node.ask("update", "sys/import/begin", DIGEST)
+        assert await phase(node) == expected
+
+
+@pytest.mark.parametrize(
+    ("path", "data", "content"),
+    [
+        ("sys/mounts/kv", {"type": "kv"}, "secrets engines"),
+        ("sys/auth/userpass", {"type": "userpass"}, "auth methods"),
+        ("sys/namespaces/team", {}, "namespaces"),
+        ("sys/policies/acl/app", {"policy": EVERYTHING}, "policies"),
+        ("identity/entity", {"name": "ann"}, "entities"),
+        ("identity/group", {"name": "ops"}, "groups"),
+        ("auth/token/create", {"policies": ["admin"]}, "tokens"),
+    ],
+)
+async def test_only_an_empty_cluster_can_import(path: str, data: dict[str, Any], content: str) -> None:
+    node = await empty(CoreNode())
+    await node.ask("update", path, data)
+    with pytest.raises(FailedPrecondition, match=content):
+        await node.ask("update", "sys/import/begin", DIGEST)
+    assert await phase(node) == "none"
+
+
+async def test_an_incomplete_import_serves_only_the_importing_token() -> None:
+    node = await importing()
+    await node.ask("update", "sys/auth/approle", {"type": "approle"})
+    await node.ask("update", "kv/a", {"password": "x"})
+    app = await node.token_by("auth/token/create", {"policies": ["all"]})
+    other_root = await node.token_by("auth/token/create", {"policies": ["root"]})
+    for _ in range(3):  # would fill the caches that all root tokens share
+        await node.ask("read", "kv/a", as_stored=True)
+    for token in (app, other_root, "hvs.not-imported-yet", ""):
+        for consistency in Consistency:
+            reads = [node.request("read", "kv/a", token=token, consistency=consistency, as_stored=True)] * 2
+            assert [type(result) for result in await node.core.read_all(reads)] == [Unavailable] * 2
+        for operation, path in (("read", "kv/a"), ("update", "kv/a"), ("update", "auth/approle/login")):
+            with pytest.raises(Unavailable, match="import"):
+                await node.ask(operation, path, token=token)
+        with pytest.raises(Unavailable, match="import"):
+            await node.core.access(node.request("read", "kv/a", token=token))
+    await node.ask("update", "sys/import/finish", DIGEST)
+    assert await node.ask("read", "kv/a", token=app) == {"password": "x"}
+    with pytest.raises(Unauthenticated):
+        await node.ask("read", "kv/a", token="hvs.not-imported-yet")
+
+
+async def test_another_root_token_can_take_over_an_interrupted_import() -> None:
+    node = await importing()
+    other_root = await node.token_by("auth/token/create", {"policies": ["root"]})
+    await node.ask("update", "sys/import/begin", DIGEST, token=other_root)
+    await node.ask("update", "kv/a", {"password": "x"}, token=other_root)
+    with pytest.raises(Unavailable):
+        await node.ask("read", "kv/a")
+
+
+async def test_import_paths_need_a_root_token_and_close_at_activation() -> None:
+    never_imported = await CoreNode(engines=[Probe()]).bootstrap()
+    await never_imported.ask("update", "sys/mounts/probe", {"type": "probe"})
+    with pytest.raises(FailedPrecondition, match="only during an import"):
+        await never_imported.ask("update", "probe/import/hash", {"hash": "h"})
+    node = await importing(Probe())
+    admin = await node.token_by("auth/token/create", {"policies": ["all"]})
+    await node.ask("update", "probe/import/hash", {"hash": "h"})
+    await node.ask("update", "sys/import/finish", DIGEST)
+    await node.ask("update", "probe/import/hash", {"hash": "h"})
+    for path, data in (("probe/import/hash", {"hash": "h"}), ("sys/import/activate", {})):
+        with pytest.raises(PermissionDenied, match="root token"):
+            await node.ask("update", path, data, token=admin)
+    await node.ask("update", "sys/import/activate")
+    with pytest.raises(FailedPrecondition, match="closed permanently"):
+        await node.ask("update", "probe/import/hash", {"hash": "h"})
+
+
+async def test_import_paths_are_audited_but_not_documented() -> None:
+    device = Recording()
+    node = await importing(Probe(), audit=AuditBroker((device,)))
+    await node.ask("update", "probe/import/hash", {"hash": "sensitive-hash"})
+    assert [entry.path for entry in device.entries[-2:]] == ["probe/import/hash"] * 2
+    document = await node.ask("read", "sys/internal/specs/openapi", {"mount": "probe"})
+    assert list(document["paths"]) == ["/probe/rotate"]
+
+
+async def test_side_effects_and_periodic_tasks_wait_for_activation() -> None:
+    probe = Probe()
+    node = await importing(probe)
+    periodic = node.periodic_work(probe)
+    for step, data in (("finish", DIGEST), ("activate", {})):
+        with pytest.raises(FailedPrecondition, match="migrate activate"):
+            await node.ask("update", "probe/rotate")
+        await periodic.step()
+        assert not probe.calls
+        await node.ask("update", f"sys/import/{step}", data)
+    await node.ask("update", "probe/rotate")
+    await periodic.step()
+    assert probe.calls == ["rotate", "periodic"]
+
+
+async def test_expired_tokens_are_not_swept_during_an_import() -> None:
+    node = await importing()
+    await node.token_by("auth/token/create", {"policies": ["all"], "ttl": "1m"})
+    node.time += 120
+    housekeeper = node.housekeeper()
+    await settled(housekeeper)
+    assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 2
+    await node.ask("update", "sys/import/finish", DIGEST)
+    await settled(housekeeper)
+    assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 1
+
+
+async def test_external_leases_are_revoked_only_after_activation() -> None:
+    rig = LeaseRig()
+    rig.engine.revokes_in_view = False  # type: ignore[attr-defined]
+    await empty(rig.node)
+    await rig.ask("update", "sys/import/begin", DIGEST)
+    await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
+    await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
+    _, revoked = await rig.give(), {"lease_id": (await rig.give()).lease_id}
+    await rig.ask("update", "sys/import/finish", DIGEST)
+    for path, data in (("renew", revoked), ("revoke", {**revoked, "sync": True})):
+        with pytest.raises(FailedPrecondition, match="migrate activate"):
+            await rig.ask("update", f"sys/leases/{path}", data)
+    await rig.ask("update", "sys/leases/revoke", revoked)
+    rig.restart()
+    await rig.keep()
+    rig.advance(3600)
+    await rig.keep()
+    assert (len(await rig.live()), dict(rig.observer.revocations)) == (2, {})
+    await rig.ask("update", "sys/import/activate")
+    await rig.keep()
+    assert (await rig.live(), dict(rig.observer.revocations)) == (set(), {"revoked": 2})
