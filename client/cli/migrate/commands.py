@@ -11,6 +11,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
+from holdfast.client.cli.migrate.snapshot import vault_snapshot
 
 if TYPE_CHECKING:
     from holdfast.client.cli.migrate.output import ProgressLine
@@ -39,6 +40,9 @@ def migrate() -> None:
       holdfast migrate aws -region=eu-central-1 -to=secret/aws
       holdfast migrate azure -source=https://myapp.vault.azure.net
     """
+
+
+migrate.add_command(vault_snapshot)
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,113 @@
+"""Vault's barrier: the keyring, and the envelope in which it encrypts each record."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Callable, Mapping
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from holdfast.client.migration.snapshot.archive import Archive
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, MalformedRecord, SnapshotError
+from holdfast.client.migration.snapshot.protobuf import Message
+from holdfast.client.migration.snapshot.seals import DecryptionFailed, Seal
+
+_STORED_KEYS, _KEYRING = "core/hsm/barrier-unseal-keys", "core/keyring"
+
+OUTSIDE_BARRIER = frozenset(
+    {
+        _STORED_KEYS,
+        _KEYRING,
+        "core/cluster/local/name",
+        "core/lock",
+        "core/initialize-lock",
+        "core/migration",
+        "core/recovery-config",
+        "core/recovery-key",
+        "core/recovery-keys-backup",
+        "core/seal-config",
+        "core/seal-gen-info",
+        "core/unseal-keys-backup",
+    }
+)
+"""The records that the keyring does not encrypt. They describe the source's seal and nodes, and are not imported."""
+
+_HEADER_BYTES, _NONCE_END, _TAG_BYTES = 5, 17, 16
+
+
+class Barrier:
+    """Decrypts the records of an authenticated snapshot."""
+
+    def __init__(self, archive: Archive, seal: Seal) -> None:
+        """Decrypt the keyring and authenticate the snapshot, or raise SnapshotError."""
+        self.archive = archive
+        stored_keys = seal.decrypt(self._read_required(_STORED_KEYS))
+        try:
+            authentic = archive.matches(seal.decrypt(archive.sealed_sums))
+        except DecryptionFailed:
+            authentic = False
+        if not authentic:
+            raise SnapshotError("the snapshot was altered after Vault wrote it: its sealed checksums do not match.")
+        try:
+            root_key = AESGCM(base64.b64decode(json.loads(stored_keys)[0]))
+            envelope = self._read_required(_KEYRING)
+            keyring = json.loads(_decrypt(_KEYRING, envelope, {int.from_bytes(envelope[:4]): root_key}))
+            self._keys = {int(key["Term"]): AESGCM(base64.b64decode(key["Value"])) for key in keyring["Keys"]}
+        except DECODING_ERRORS:
+            raise SnapshotError("the snapshot's root key or keyring has an unknown format.") from None
+
+    def decrypt(self, position: int) -> bytes:
+        """Return the plaintext of the record at a position in the archive."""
+        return _decrypt(self.archive.names[position], self.archive.value(position), self._keys)
+
+    def verify(self, progress: Callable[[int, int], None]) -> None:
+        """Raise SnapshotError unless every record can be decrypted."""
+        names = self.archive.names
+        for position, name in enumerate(names):
+            if name not in OUTSIDE_BARRIER:
+                self.decrypt(position)
+            if position % 1000 == 0:
+                progress(position, len(names))
+
+    def _read_required(self, name: str) -> bytes:
+        position = self.archive.find(name)
+        if position is None:
+            raise SnapshotError(
+                f"the snapshot has no {name}. If its unseal keys were created before Vault 1.3, run"
+                " `vault operator rekey` and take a new snapshot."
+            )
+        return self.archive.value(position)
+
+
+def _decrypt(name: str, envelope: bytes, keys: Mapping[int, AESGCM]) -> bytes:
+    """Decrypt an envelope: a 4-byte key term, a version byte, a 12-byte nonce, the ciphertext and the tag."""
+    key = keys.get(int.from_bytes(envelope[:4]))
+    if len(envelope) < _NONCE_END + _TAG_BYTES:
+        problem = "is truncated"
+    elif key is None:
+        problem = "is encrypted with a key that is not in the keyring"
+    elif (version := envelope[4]) not in (1, 2):
+        problem = f"has the unknown format version {version}"
+    else:
+        try:
+            nonce = envelope[_HEADER_BYTES:_NONCE_END]
+            return key.decrypt(nonce, envelope[_NONCE_END:], name.encode() if version == 2 else None)
+        except InvalidTag:
+            problem = "does not decrypt"
+    if _is_seal_wrapped(envelope):
+        raise SnapshotError(
+            "the snapshot uses Vault Enterprise seal wrapping, which is not supported. Set `disable_sealwrap = true`"
+            " in Vault's configuration, let Vault rewrite the wrapped entries, and take a new snapshot."
+        )
+    area = "/".join(name.split("/")[:2])  # the rest can be a secret's name
+    raise SnapshotError(f"a record under {area!r} {problem}, so this Holdfast release cannot import the snapshot.")
+
+
+def _is_seal_wrapped(value: bytes) -> bool:
+    """Return whether a value is a protobuf message followed by "s", which is how Vault marks a seal-wrapped entry."""
+    try:
+        return value.endswith(b"s") and 1 in Message(value[:-1])
+    except MalformedRecord:
+        return False

@@ -1,0 +1,93 @@
+"""Converts the fields of a stored JSON object to API parameters, and detects the fields that nothing converted."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from datetime import UTC, datetime
+from typing import Any, Self
+
+from holdfast.client.migration.snapshot.errors import MalformedRecord, Unsupported
+
+_ZERO_TIME = "0001-01-01T00:00:00Z"
+
+
+def is_set(value: Any) -> bool:
+    """Return whether a stored value differs from Go's zero value, at any depth of an object."""
+    if isinstance(value, dict):
+        return any(map(is_set, value.values()))
+    return bool(value) and value != _ZERO_TIME
+
+
+def to_seconds(nanoseconds: int) -> int:
+    """Convert a stored duration to whole seconds, rounding up, because zero usually means "unlimited"."""
+    return -(-nanoseconds // 1_000_000_000)
+
+
+def parse_time(text: str | None) -> datetime | None:
+    """Parse a stored time, truncated to microseconds. Return None for Go's zero time, which means "never"."""
+    if not text or text.startswith("0001-01-01"):
+        return None
+    try:
+        return datetime.fromisoformat(text).astimezone(UTC)
+    except ValueError:
+        raise MalformedRecord("the record has an invalid time") from None
+
+
+def format_time(text: str | None) -> str | None:
+    """Convert a stored time to RFC 3339 in UTC, or to None for Go's zero time."""
+    moment = parse_time(text)
+    return moment and moment.isoformat()
+
+
+class Fields:
+    """Builds parameters from a stored object. Every field that is set must be copied, taken or ignored.
+
+    In `copy`, `seconds` and `convert`, a positional name is both the stored field and the parameter, and a keyword
+    argument is `parameter="stored_field"`. Absent and null fields are omitted.
+
+        Fields(role).copy("key_type", allowed_domains="allowed_domains_list").seconds(ttl="ttl_duration").finish()
+    """
+
+    def __init__(self, stored: Mapping[str, Any]) -> None:
+        if not isinstance(stored, Mapping):
+            raise MalformedRecord("the record is not a JSON object")
+        self._remaining = dict(stored)
+        self._stored = stored
+        self.parameters: dict[str, Any] = {}
+
+    def take(self, name: str, default: Any = None) -> Any:
+        """Return a field, or `default` if it is absent or null, and mark it as handled."""
+        self._remaining.pop(name, None)
+        value = self._stored.get(name)
+        return default if value is None else value
+
+    def convert(self, function: Callable[[Any], Any], /, *names: str, **renamed: str) -> Self:
+        """Copy fields through a function. A result of None is omitted."""
+        for parameter, name in ({name: name for name in names} | renamed).items():
+            if (value := self.take(name)) is not None and (converted := function(value)) is not None:
+                self.parameters[parameter] = converted
+        return self
+
+    def copy(self, /, *names: str, **renamed: str) -> Self:
+        """Copy fields unchanged, including false, 0 and ""."""
+        return self.convert(lambda value: value, *names, **renamed)
+
+    def copy_if_set(self, /, *names: str, **renamed: str) -> Self:
+        """Copy the fields that do not have Go's zero value."""
+        return self.convert(lambda value: value if value and value != _ZERO_TIME else None, *names, **renamed)
+
+    def seconds(self, /, *names: str, **renamed: str) -> Self:
+        """Copy durations, converting nanoseconds to seconds."""
+        return self.convert(to_seconds, *names, **renamed)
+
+    def ignore(self, *names: str) -> Self:
+        """Declare fields irrelevant."""
+        for name in names:
+            self._remaining.pop(name, None)
+        return self
+
+    def finish(self) -> dict[str, Any]:
+        """Return the parameters. Raises Unsupported if a field that is set was not handled."""
+        if unknown := sorted(name for name, value in self._remaining.items() if is_set(value)):
+            raise Unsupported(f"Holdfast cannot import these settings: {', '.join(unknown)}")
+        return self.parameters

@@ -1,0 +1,54 @@
+"""The translators, and the order in which they run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from holdfast.client.migration.snapshot.layout import Mount, Table
+from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
+from holdfast.client.migration.snapshot.translators import internals, mounts
+
+ENGINES: dict[str, Translator] = {
+    "kv": lambda _: (),
+}
+"""The translator for each type of secrets engine. It receives the scope of one mount."""
+
+AUTH_METHODS: dict[str, Translator] = {}
+"""The translator for each type of auth method. It receives the scope of one mount."""
+
+
+def is_supported(mount: Mount) -> bool:
+    """Return whether a secrets engine or auth method has a translator."""
+    return mount.type in (AUTH_METHODS if mount.table == "auth" else ENGINES)
+
+
+def translate_mount_tables(scope: Scope) -> Iterator[Step]:
+    """Create the mounts that have a translator."""
+    return mounts.translate(scope, is_supported)
+
+
+def translate_engines(scope: Scope) -> Iterator[Step]:
+    """Import the contents of every secrets engine that was mounted."""
+    return _translate_contents(scope, "mounts", ENGINES)
+
+
+def translate_auth_methods(scope: Scope) -> Iterator[Step]:
+    """Import the contents of every auth method that was mounted."""
+    return _translate_contents(scope, "auth", AUTH_METHODS)
+
+
+def _translate_contents(scope: Scope, table: Table, translators: Mapping[str, Translator]) -> Iterator[Step]:
+    for mount in scope.namespace.find_mounts(table):
+        if scope.has_failed("mount", mount.api_path):
+            mount.records.claim_all()
+        elif mount.type in translators:
+            yield from translators[mount.type](scope.for_mount(mount))
+
+
+STAGES: tuple[Translator, ...] = (
+    internals.translate,
+    translate_mount_tables,
+    translate_engines,
+    translate_auth_methods,
+)
+"""Each stage runs for every namespace, parents first, and completes before the next stage starts."""

@@ -1,0 +1,59 @@
+"""The result of an import: what was imported, and what was not and why."""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter
+from dataclasses import dataclass, field
+
+
+class Severity(enum.StrEnum):
+    """How a finding affects the result."""
+
+    NOTE = "note"
+    """Nothing is missing, or the omission is documented."""
+    LEFT_OUT = "left_out"
+    """An object was not imported."""
+    WITHHELD = "withheld"
+    """A restriction could not be imported, so an object that it applies to was left out or disabled."""
+
+
+@dataclass(frozen=True)
+class Finding:
+    """Something that the operator must know. `name` begins with the object's namespace and mount path."""
+
+    severity: Severity
+    kind: str
+    name: str
+    reason: str
+
+
+@dataclass
+class Report:
+    """The outcome of an import or a dry run.
+
+    imported: the number of objects of each kind.
+    records: the number of source records that were "translated", "irrelevant" and "unknown".
+    """
+
+    dry_run: bool
+    digest: str
+    raft_index: int
+    imported: Counter[str] = field(default_factory=Counter)
+    findings: list[Finding] = field(default_factory=list)
+    records: dict[str, int] = field(default_factory=dict)
+    _failed: set[tuple[str, str]] = field(default_factory=set, repr=False)
+
+    def add(self, severity: Severity, kind: str, name: str, reason: str) -> None:
+        """Record a finding."""
+        self.findings.append(Finding(severity, kind, name, reason))
+        if severity is not Severity.NOTE:
+            self._failed.add((kind, name))
+
+    def has_failed(self, kind: str, name: str) -> bool:
+        """Return whether an object was left out or withheld."""
+        return (kind, name) in self._failed
+
+    def select(self, severity: Severity) -> list[Finding]:
+        """Return the findings of one severity."""
+        return [finding for finding in self.findings if finding.severity is severity]

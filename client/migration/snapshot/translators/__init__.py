@@ -1,0 +1,1 @@
+"""Translators: each converts the records of one mount type or subsystem into steps. `registry.py` lists them."""

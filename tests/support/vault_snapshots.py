@@ -1,0 +1,145 @@
+"""A real Vault or OpenBao with Raft storage on loopback, and one HTTP client for it and for Holdfast."""
+
+import contextlib
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import requests
+from support.running import Running, eventually
+from support.vault_server import vault_command
+
+from holdfast.client.local_node import LOOPBACK, free_ports
+
+
+class Api:
+    """Vault's HTTP API. `token` is the root token; pass `token=""` to `request` to send none."""
+
+    def __init__(self, url: str, token: str = "", ca_file: Path | None = None) -> None:
+        self.url, self.token = url, token
+        self._http = requests.Session()
+        self._http.trust_env, self._http.verify = False, str(ca_file) if ca_file else True
+
+    @classmethod
+    def of_cluster(cls, running: Running) -> "Api":
+        return cls(f"https://{running.cluster.nodes[0].api_address}", running.token, running.cluster.ca_file)
+
+    def close(self) -> None:
+        self._http.close()
+
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        *,
+        token: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> requests.Response:
+        """Send a request and return the response, whatever its status."""
+        token = self.token if token is None else token
+        sent = {**({"X-Vault-Token": token} if token else {}), **(headers or {})}
+        return self._http.request(method, f"{self.url}/v1/{path}", json=body, headers=sent, timeout=120)
+
+    def call(self, method: str, path: str, body: Any = None, **options: Any) -> Any:
+        """Send a request that must succeed, and return the whole JSON response."""
+        response = self.request(method, path, body, **options)
+        assert response.ok, (method, path, response.status_code, response.text)
+        return response.json() if response.content else {}
+
+    def write(self, path: str, /, **body: Any) -> Any:
+        """Write with the root token, and return the whole JSON response."""
+        return self.call("POST", path, body)
+
+    def read(self, path: str, **options: Any) -> Any:
+        """Return the `data` of a path."""
+        return self.call("GET", path, **options)["data"]
+
+    def list(self, path: str, **options: Any) -> Any:
+        """Return the keys under a path."""
+        return self.call("LIST", path, **options)["data"]["keys"]
+
+
+class RaftVault(Api):
+    """One Vault node. `keys` are its three unseal keys in base64, of which two are needed, or its recovery keys."""
+
+    def __init__(self, directory: Path, seal: str) -> None:
+        port, cluster_port = free_ports(2)
+        super().__init__(f"http://{LOOPBACK}:{port}")
+        self.directory = directory
+        self.config_file = directory / "vault.hcl"
+        self.keys: list[str] = []
+        self._auto_unseal = bool(seal)
+        self._process: subprocess.Popen[bytes] | None = None
+        (directory / "data").mkdir()
+        self.config_file.write_text(f"""
+            disable_mlock = true
+            raw_storage_endpoint = true
+            api_addr = "{self.url}"
+            cluster_addr = "https://{LOOPBACK}:{cluster_port}"
+            storage "raft" {{
+              path = "{directory}/data"
+              performance_multiplier = 1
+            }}
+            listener "tcp" {{
+              address = "{LOOPBACK}:{port}"
+              cluster_address = "{LOOPBACK}:{cluster_port}"
+              tls_disable = true
+            }}
+            {seal}
+        """)
+
+    def start(self, program: str) -> None:
+        """Start a program on the data directory, initialize it the first time, and wait until it serves."""
+        environment = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
+        # As in `vault_server`, nothing may reach a metadata service or a remote host.
+        environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": f"{LOOPBACK}:1"}
+        environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
+        with (self.directory / "log").open("ab") as log:
+            command = [program, "server", f"-config={self.config_file}"]
+            self._process = subprocess.Popen(command, env=environment, cwd=self.directory, stdout=log, stderr=log)
+        eventually(lambda: self._status("sys/seal-status") == 200, "Vault listens")
+        if not self.keys:
+            kind = "recovery" if self._auto_unseal else "secret"
+            created = self.write("sys/init", **{f"{kind}_shares": 3, f"{kind}_threshold": 2})
+            self.token = created["root_token"]
+            self.keys = created["recovery_keys_base64" if self._auto_unseal else "keys_base64"]
+        for key in [] if self._auto_unseal else self.keys[:2]:
+            self.write("sys/unseal", key=key)
+        eventually(lambda: self._status("sys/mounts") == 200, "Vault is active")
+
+    def stop(self) -> None:
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait()
+
+    def save_snapshot(self, file: Path) -> Path:
+        response = self.request("GET", "sys/storage/raft/snapshot")
+        assert response.ok, response.text
+        file.write_bytes(response.content)
+        return file
+
+    def _status(self, path: str) -> int:
+        assert self._process is not None
+        assert self._process.poll() is None, (self.directory / "log").read_text()
+        try:
+            return self.request("GET", path).status_code
+        except requests.ConnectionError:
+            return 0
+
+
+@contextlib.contextmanager
+def raft_vault(program: str = "", seal: str = "") -> Iterator[RaftVault]:
+    """Yield an initialized and unsealed Vault. `seal` is a seal stanza for auto-unseal."""
+    program = program or vault_command()
+    with tempfile.TemporaryDirectory(prefix="holdfast-test-") as directory:
+        vault = RaftVault(Path(directory), seal)
+        try:
+            vault.start(program)
+            yield vault
+        finally:
+            vault.stop()
+            vault.close()
