@@ -35,6 +35,9 @@ _SEALED_BYTES_MAX = 1024
 
 _SEALED_ENTRY_BYTES = 200
 
+_CANDIDATES_MAX = 8192
+"""The number of names that a full cache remembers, to admit their values when they are needed again."""
+
 _SECOND_CHANCES_MAX = 32
 """The number of recently used values that one insertion may skip when it evicts."""
 
@@ -57,8 +60,8 @@ class CachedValue:
     """A value and the watches of the records that it was computed from.
 
     size_bytes: the approximate size of the value alone.
-    of_engine: whether the value describes an engine's data, such as one secret. There are too many to cache them all,
-        so they must not displace tokens and policies, which cost more to load.
+    of_engine: whether the value describes an engine's data, such as one secret, or is only a step towards another
+        cached value. There are too many to cache them all, so they must not displace tokens and policies.
     """
 
     __slots__ = ("of_engine", "size_bytes", "used", "valid_at", "value", "watches")
@@ -107,9 +110,11 @@ class RecordCache:
     def __init__(self, *, budget_bytes: int = BUDGET_BYTES) -> None:
         self._sealed_bytes_max = budget_bytes // _SEALED_SHARE
         self._value_bytes_max = budget_bytes - self._sealed_bytes_max
+        self._nearly_full_bytes = self._value_bytes_max * 31 // 32
         self._values: dict[Hashable, CachedValue] = {}
         self._core, self._engines = _EvictionQueue(), _EvictionQueue()
         self._sealed_bytes = 0
+        self._candidates: set[int] = set()
         self._watches: WeakValueDictionary[bytes, Watch] = WeakValueDictionary()
         self._sealed: OrderedDict[bytes, bytes] = OrderedDict()
         self.folders = FolderCache()
@@ -174,6 +179,20 @@ class RecordCache:
         cached = self.find(name)
         return None if cached is None else cached.value
 
+    def admits(self, name: Hashable) -> bool:
+        """Return whether an `of_engine` value should be cached: there is room, or it was recently needed before.
+
+        When reads are spread over more secrets than fit, most values would be evicted before their first use.
+        """
+        if self._core.size_bytes + self._engines.size_bytes < self._nearly_full_bytes:
+            return True
+        if (candidate := hash(name)) in self._candidates:
+            return True
+        if len(self._candidates) >= _CANDIDATES_MAX:
+            self._candidates.clear()
+        self._candidates.add(candidate)
+        return False
+
     def keep(self, name: Hashable, kept: CachedValue) -> None:
         """Cache a value, unless it has already been invalidated.
 
@@ -220,6 +239,7 @@ class RecordCache:
         self._watches.clear()
         self.folders.forget()
         self._values.clear()
+        self._candidates.clear()
         self._core, self._engines = _EvictionQueue(), _EvictionQueue()
         self._sealed.clear()
         self._sealed_bytes = 0

@@ -123,6 +123,7 @@ class Transaction:
         bytes_max: int | None = None,
         expansion: int = EXPANSION,
         extra_bytes: int = 0,
+        intermediate: bool = False,
     ) -> T:
         """Return the result of `compute`, cached under `name` until a record that it read changes.
 
@@ -132,6 +133,7 @@ class Transaction:
 
         bytes_max: the value is not cached if its records together are larger.
         expansion, extra_bytes: the value's size is estimated as a multiple of its records' size, plus a constant.
+        intermediate: the value is mostly a step towards another cached value, so it is evicted as early as engine data.
         """
         if self._cache is None:
             return await compute(self)
@@ -141,7 +143,7 @@ class Transaction:
             try:
                 computed = await compute(part)
                 size_bytes = part.bytes_read * expansion + extra_bytes
-                kept = CachedValue(computed, tuple(dict.fromkeys(part.watches)), size_bytes)
+                kept = CachedValue(computed, tuple(dict.fromkeys(part.watches)), size_bytes, of_engine=intermediate)
                 if bytes_max is None or part.bytes_read <= bytes_max:
                     self._cache.keep(name, kept)
             except BaseException as error:
@@ -174,7 +176,7 @@ class Transaction:
             except BaseException:
                 self._rely_on(CachedValue(None, (watch,)))
                 raise
-            if bytes_max is None or record is None or len(record) <= bytes_max:
+            if bytes_max is None or (len(record or b"") <= bytes_max and self._cache.admits((path, parse))):
                 self._cache.keep((path, parse), kept)
         self._rely_on(kept)
         value: T = kept.value
@@ -219,6 +221,10 @@ class Transaction:
     def used(self) -> int:
         """The number of cached values that this transaction has used."""
         return len(self._relied_on)
+
+    def cache_admits(self, name: Hashable) -> bool:
+        """Return whether a secrets engine's result is worth passing to `cache_put_result`."""
+        return self._cache is not None and self._cache.admits(name)
 
     def cache_put_result(self, name: Hashable, value: Any, since: int) -> None:
         """Cache a secrets engine's result until one of the records that it depends on changes.

@@ -39,7 +39,7 @@ async def cached_policies_of(txn: Transaction, scope: Scope, entity_id: str) -> 
                 raise
         return await policies_of(part.view(provisional_prefix(scope)), entity_id)
 
-    return await txn.cached((prefix, entity_id), load)
+    return await txn.cached((prefix, entity_id), load, intermediate=True)
 
 
 async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:

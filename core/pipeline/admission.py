@@ -195,7 +195,7 @@ class Admission:
         if session is not None:
             known = session.token
         else:
-            known = await txn.cached(("token", key), partial(self._look_up_token, token))
+            known = await txn.cached(("token", key), partial(self._look_up_token, token), intermediate=True)
         return tokens.check(known, now=self._runtime.now(), remote_address=call.request.remote_address)
 
     def has_session(self, request: Request, txn: Transaction) -> bool:

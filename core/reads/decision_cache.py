@@ -300,7 +300,7 @@ def put_response(request: Request, txn: Transaction, cached: CachedDecision, res
         only on the values used after that, not on those that authorized the request.
     """
     stored, route = response.stored, cached.admitted.route
-    if stored is None or response.data is None:
+    if stored is None or response.data is None or not txn.cache_admits(_response_key(request)):
         return
     member = response.data[stored.name]
     if isinstance(member, StoredJson) and len(member.text) > LARGE_RECORD_BYTES:

@@ -11,9 +11,11 @@ from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts import engine as mounts
 from holdfast.core.namespaces import engine as namespaces
+from holdfast.core.pipeline.admission import Admission
 from holdfast.core.policy import store
 from holdfast.core.policy.acl import Acl
 from holdfast.proto.errors import NotFound, PermissionDenied, Unauthenticated
+from holdfast.storage.cache import RecordCache
 
 
 def count(target: Any, name: str) -> Any:
@@ -107,7 +109,34 @@ async def test_reading_many_secrets_does_not_evict_tokens() -> None:
     with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
         for token in tokens:
             await node.ask("read", "secret/data/a/x", token=token)
-    assert get.call_count == 1 + len(tokens), "the evicted metadata once, and the data for each read"
+    assert get.call_count == len(tokens), "only the data, for each read"
+
+
+async def test_a_full_cache_admits_a_secret_only_when_it_is_read_again() -> None:
+    node, _ = await create_fleet("secret/*", ["a"], cache_bytes=250_000)
+    for number in range(200):
+        await node.ask("update", f"secret/data/many/{number}", {"data": {}})
+    for number in range(150):
+        await node.ask("read", f"secret/data/many/{number}", as_stored=True)
+    with count(RecordCache, "keep") as keep:
+        for number in range(150, 200):
+            await node.ask("read", f"secret/data/many/{number}", as_stored=True)
+    assert keep.call_count == 0
+    for _ in range(2):
+        await node.ask("read", "secret/data/many/199", as_stored=True)
+    with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
+        await node.ask("read", "secret/data/many/199", as_stored=True)
+    assert get.call_count == 0
+
+
+async def test_the_values_that_a_session_was_built_from_do_not_evict_sessions() -> None:
+    node, tokens = await create_fleet("secret/*", [f"n{number}" for number in range(68)], cache_bytes=500_000)
+    for _ in range(2):
+        with count(Admission, "_load_session") as load:
+            for token in tokens:
+                assert await node.core.inspector.knows_token(token, "")
+                await node.ask("read", "secret/data/n0/x", token=token)
+    assert load.call_count == 0
 
 
 async def test_a_repeated_read_with_details_reads_only_the_data_and_is_audited_as_without_a_cache() -> None:
