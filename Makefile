@@ -24,7 +24,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -67,7 +67,7 @@ check: lint ## run lint, then the unit, property and simulation tests
 # More workers than cores, because tests with real processes mostly wait. The longest suites start first.
 test: dev ## run the tests of check and the cluster tests; skips tests that need a missing program or root
 	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
-	  tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
+	  tests/ui tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
 
 # The simulations use the CPU time that the tests leave idle. The installation tests take longest, so they start first.
 define beside_simulations
@@ -150,6 +150,20 @@ chaos-tools: ## install missing system tools for the chaos harness (Debian; as r
 fmt: dev ## format the code
 	@$(BIN)/ruff format --quiet .
 	@$(BIN)/ruff check --fix --quiet .
+
+ui/node_modules/.package-lock.json: ui/package-lock.json
+	@command -v npm > /dev/null || { echo "building the web UI needs Node.js and npm; running Holdfast does not"; exit 1; }
+	@cd ui && npm ci --silent
+
+ui: ui/node_modules/.package-lock.json ## build the web UI from ui/ into gateways/ui/static (needs Node.js)
+	@cd ui && npm run --silent build
+
+ui-check: ui/node_modules/.package-lock.json ## lint and type-check the web UI, and check that gateways/ui/static matches ui/
+	@cd ui && npm run --silent lint && npm run --silent build -- ../build/ui
+	@diff -rq build/ui gateways/ui/static || { echo "the web UI's bundle is out of date: run 'make ui'"; exit 1; }
+
+test-ui: dev ui ## build the web UI and run its browser tests (UI_SCREENSHOTS=FOLDER saves every screen)
+	@$(PYTEST) tests/ui
 
 proto: dev $(VENV)/protoc/.installed ## generate the stubs from proto/v1/*.proto (needs Python 3.11 or 3.12)
 	@$(VENV)/protoc/bin/python -m grpc_tools.protoc -Isrc --python_out=src --grpc_python_out=src \

@@ -210,6 +210,9 @@ class Demo:
         victim = self.cluster.nodes[0]
         directory = self.cluster.directory
         print(f"""
+Web UI: https://{self.cluster.nodes[-1].api_address}/ui/
+  Log in with HOLDFAST_TOKEN from {self.environment_file}. The browser warns because it does not know the demo's CA.
+
 To talk to it, paste in another terminal, in this folder:
 
   . {self.environment_file}

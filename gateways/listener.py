@@ -19,6 +19,7 @@ from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.http.sockets import bind_tcp, bind_unix
 from holdfast.gateways.listener_rules import TIMEOUT_KEY, apply_rules, is_grpc
 from holdfast.gateways.login_page import is_login_page, serve_login_page
+from holdfast.gateways.ui.gateway import is_ui_request
 from holdfast.gateways.vault.cors import serve_with_cors
 
 FLUSH_S = 0.5
@@ -29,7 +30,7 @@ class Gateways:
     """Dispatches each request to the gateway of its protocol, or serves the OIDC login page.
 
     grpc: for the gRPC content type. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
-        requests with an X-Amz-Target header.
+        requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, if it is enabled.
     get_settings: returns the cluster's settings for CORS and audited headers.
     """
 
@@ -40,6 +41,7 @@ class Gateways:
         vault: App,
         azure: App,
         aws: App,
+        ui: App | None = None,
         get_settings: Callable[[], Awaitable[HttpSettings]] | None = None,
     ) -> None:
         self._get_settings = get_settings
@@ -47,6 +49,7 @@ class Gateways:
         self._vault = vault
         self._azure = azure
         self._aws = aws
+        self._ui = ui
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -78,6 +81,9 @@ class Gateways:
             return
         if is_azure_path(scope["path"]):
             await self._azure(scope, receive, send)
+            return
+        if self._ui is not None and is_ui_request(scope):
+            await self._ui(scope, receive, send)
             return
         await send_error(send, 404, "nothing is served here: Vault's API is below /v1/")
 

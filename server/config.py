@@ -282,6 +282,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     api: ApiConfig
     cluster: ClusterConfig
     cluster_name: str = "holdfast"
+    ui: bool = True
     metrics: MetricsConfig | None = None
     telemetry: TelemetryConfig = TelemetryConfig()
     seal: SealSettings = SealSettings()

@@ -56,6 +56,7 @@ _BANNER = """
   everything in it is gone when it stops. Never keep a secret in it.
 
   Address      {address}
+  Web UI       {ui_url}
   CA file      {ca_file}
   Root token   {root_token}
 
@@ -115,7 +116,8 @@ async def run_dev(options: DevOptions, *, echo: Callable[[str], None]) -> int:
             address = config.api.advertise
             exports = [f"VAULT_ADDR=https://{address}", f"VAULT_CACERT={ca_file}"]
             lines = (f"  export {text}" for text in (exports if options.tls_only else [f"VAULT_ADDR=http://{address}"]))
-            echo(_BANNER.format(address=address, ca_file=ca_file, vault_exports="\n".join(lines), **credentials))
+            fields = {"address": address, "ui_url": f"{'https' if options.tls_only else 'http'}://{address}/ui/"}
+            echo(_BANNER.format(ca_file=ca_file, vault_exports="\n".join(lines), **fields, **credentials))
 
         return await run(config, prepare=prepare, on_ready=print_banner)
 

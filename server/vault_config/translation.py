@@ -91,8 +91,17 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "telemetry": _read_telemetry(top),
         "insecure_settings": top.text("insecure_settings"),
     }
+    ui = _read_ui(top)
     top.finish()
-    return {name: value for name, value in document.items() if value}
+    return {name: value for name, value in document.items() if value} | ({} if ui else {"ui": False})
+
+
+def _read_ui(top: Block) -> bool:
+    """Return whether the web UI is enabled. As in Vault, it is off by default, and VAULT_UI overrides the file."""
+    enabled = top.flag("ui")
+    if override := top.reader.variable("VAULT_UI")[1]:
+        return override.strip().lower() in ("1", "t", "true")
+    return bool(enabled)
 
 
 def _api_section(network: Network, ca_file: str) -> dict[str, Any]:

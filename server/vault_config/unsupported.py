@@ -9,7 +9,6 @@ from collections.abc import Mapping
 from fnmatch import fnmatchcase
 
 IGNORED: Mapping[str, str] = {
-    "ui": "Holdfast has no web interface",
     "service_registration": "nodes do not register or label themselves; any unsealed node serves all requests",
     "plugin plugin_*": "Vault's plug-ins cannot be loaded; node.yaml names Python plug-ins",
     "pid_file": "no PID file is written; let the service manager track the process",

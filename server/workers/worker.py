@@ -30,6 +30,7 @@ from holdfast.gateways.grpc.kv_service import KvService
 from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.gateways.grpc.rpc import methods_of
 from holdfast.gateways.listener import Gateways
+from holdfast.gateways.ui.gateway import UiGateway
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import kv_pb2, logical_pb2
@@ -138,6 +139,7 @@ class Worker:
             ),
             azure=AzureGateway(interceptor, core.handle, config.azure),
             aws=AwsGateway(interceptor, core.handle, core.signer, config.aws, runtime.now, is_secondary=lambda: True),
+            ui=UiGateway() if config.ui else None,
         )
         signing_token = partial(token_of_access_key, core.signer, runtime.now)
         return LoadShedder(

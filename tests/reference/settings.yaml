@@ -103,6 +103,7 @@ raft.election_timeout: How long a connected leader may be silent; 0.3s to 10s. D
 raft.leader_lease: Whether the leader serves reads under a lease instead of contacting a quorum each time. Disable it if a hypervisor pauses machines.
 memory_lock: Whether to [lock memory](../operations/memory.md) against swapping. With `on`, the node does not start if it cannot.
 cache_size: The memory budget for cached tokens, policies, decisions and secret metadata, such as `512MiB`; at least 8MiB. See [limits](limits.md#caches).
+ui: Whether the client listeners serve the web UI at `/ui/`. In a vault.hcl, the default is false.
 workers: The number of [worker processes](../operations/sizing.md) that serve clients, at most 64. With 0, one process does everything. Linux only.
 disk_reserve: The free disk space below which writes are rejected. `auto`, a size such as `1GiB`, or 0 for no reserve.
 snapshots.target: The destination of [scheduled snapshots](../operations/backup.md), a directory or `s3://bucket/prefix`.

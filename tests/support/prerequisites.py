@@ -26,6 +26,7 @@ _FILES = {
     ],
     "mysql-server": [_VENV / "mysql/bin/mysqld"],  # on Debian, mysqld in PATH is MariaDB
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
+    "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
     "vault-client-go": [_VENV / "vault-client-go"],
     "terraform-provider-vault": [_VENV / "terraform/plugins"],
 }

@@ -12,6 +12,8 @@ bindAddress: 0.0.0.0  # "[::]" in an IPv6 cluster
 
 replicas: 3  # remove a member from the Raft cluster before you lower this
 
+ui: true  # serve the web UI at /ui/ on port 8200
+
 clusterSecret:
   # A Secret whose key "secret" holds at least 32 random characters. Pods need it to join and to authenticate each other.
   # By default Helm generates it. Set this if the chart is rendered without cluster access, as Argo CD does.

@@ -140,7 +140,14 @@ def test_the_configuration_of_the_helm_charts_takes_its_addresses_from_the_envir
     assert config.cluster.advertise == "vault-0.vault-internal:8201"
     assert config.cluster.secret_file, "peers use mutual TLS, although clients use no TLS"
     warnings = warnings_of(CHART)
-    assert all(text in warnings for text in ("3: ui: ignored", "12: service_registration: ignored", "does not use TLS"))
+    assert all(text in warnings for text in ("12: service_registration: ignored", "does not use TLS"))
+
+
+def test_the_web_ui_is_enabled_as_in_vault(monkeypatch: pytest.MonkeyPatch) -> None:
+    without_setting = HCL.replace("ui           = false", "")
+    assert [read(text).ui for text in (HCL, without_setting, f"ui = true\n{without_setting}")] == [False, False, True]
+    monkeypatch.setenv("VAULT_UI", "true")
+    assert read(HCL).ui
 
 
 def test_a_node_without_a_configured_id_keeps_the_id_of_its_data_folder(tmp_path: Path) -> None:
@@ -252,7 +259,7 @@ def test_converting_replaces_other_storage_explains_the_changes_and_replaces_no_
     text = CHART.replace('storage "raft"', 'storage "consul"')
     result, output = convert(tmp_path, text), tmp_path / "node.yaml"
     for report in (result.stderr, output.read_text()):
-        assert all(word in report for word in ('"consul"', "migrate", "ui:", "memory_lock"))
+        assert all(word in report for word in ('"consul"', "migrate", "service_registration:", "memory_lock"))
     config = load(output)
     assert (config.data_dir, len(config.cluster.initial_members)) == ("/var/lib/holdfast", 1)
     assert output.stat().st_mode & 0o777 == 0o600

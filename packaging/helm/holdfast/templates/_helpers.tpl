@@ -46,6 +46,9 @@ labels:
 {{- define "holdfast.defaultConfig" -}}
 cluster_name: {{ include "holdfast.name" . | quote }}
 data_dir: /var/lib/holdfast/data
+{{- if not .Values.ui }}
+ui: false
+{{- end }}
 api:
   bind: "{{ .Values.bindAddress }}:8200"
   tls:

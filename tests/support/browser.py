@@ -1,0 +1,178 @@
+"""Drives the web UI in Chromium, and calls the HTTP API to arrange and to check what a test needs."""
+
+import functools
+import json
+import os
+import re
+from pathlib import Path
+from typing import Any
+
+import urllib3
+from playwright.sync_api import ConsoleMessage, Page, Request, expect
+from support.prerequisites import require
+from support.running import DEADLINE_S, Running
+
+from holdfast.client.local_node import LocalNode
+
+SCREENSHOTS_VARIABLE = "UI_SCREENSHOTS"
+"""Names a folder. If it is set, `Ui.check` saves each screen there in both themes and at phone width."""
+
+DESKTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 780}
+
+CHROMIUM_FLAGS = (
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--disable-gpu",
+)
+
+_TOKEN = re.compile(r"\bh[a-z]{2}\.[\w-]{20}")
+
+_RUN_AXE = """async (options) => (await axe.run(document, {...options, resultTypes: ["violations"]})).violations
+    .filter((violation) => ["serious", "critical"].includes(violation.impact))
+    .flatMap((violation) => violation.nodes.map((node) => `${violation.id}: ${node.html}: ${node.failureSummary}`))"""
+
+
+class Api:
+    """The HTTP API with the root token. A method returns the response's `data`, and fails the test on an error."""
+
+    def __init__(self, running: Running) -> None:
+        self._running = running
+        self._pool = urllib3.PoolManager(ca_certs=str(running.cluster.ca_file), timeout=DEADLINE_S)
+
+    def close(self) -> None:
+        self._pool.clear()
+
+    def send(self, method: str, path: str, body: Any = None, **headers: str) -> urllib3.BaseHTTPResponse:
+        """Send a request. body: JSON text, or a value to encode. headers: `namespace="a"` sets X-Vault-Namespace."""
+        node = next(node for node in self._running.cluster.nodes if node.running)
+        fields = {"token": self._running.token} | headers
+        return self._pool.request(
+            method,
+            f"https://{node.api_address}/v1/{path}",
+            body=body if body is None or isinstance(body, str) else json.dumps(body),
+            headers={f"X-Vault-{name.replace('_', '-')}": value for name, value in fields.items()},
+        )
+
+    def request(self, method: str, path: str, body: Any = None, **headers: str) -> Any:
+        """Return the whole response body."""
+        response = self.send(method, path, body, **headers)
+        assert response.status < 300, f"{method} {path}: {response.status} {response.data!r}"
+        return response.json() if response.data else {}
+
+    def read(self, path: str, **headers: str) -> Any:
+        return self.request("GET", path, **headers).get("data")
+
+    def write(self, path: str, body: Any = None, **headers: str) -> Any:
+        return self.request("POST", path, body, **headers).get("data")
+
+    def delete(self, path: str, **headers: str) -> None:
+        self.request("DELETE", path, **headers)
+
+    def create_token(self, name: str, policy: str, **parameters: Any) -> str:
+        """Write the policy `name`, and return a token that has it and the default policy."""
+        self.write(f"sys/policies/acl/{name}", {"policy": policy})
+        return self.request("POST", "auth/token/create", {"policies": [name], **parameters})["auth"]["client_token"]
+
+
+@functools.cache
+def _read_axe() -> str:
+    return Path(require("axe-core")).read_text()
+
+
+class Ui:
+    """A browser tab. It records what must never happen in any test; see `problems`.
+
+    requests: "METHOD path" of each API request, relative to /v1/ and without the query.
+    origins: the origins that the tab may contact.
+    problems: uncaught errors, CSP violations, requests to other origins, and tokens in URLs.
+    """
+
+    def __init__(self, page: Page, running: Running) -> None:
+        self.page = page
+        self.running = running
+        self.requests: list[str] = []
+        self.origins: set[str] = set()
+        self.problems: list[str] = []
+        page.on("request", self._record_request)
+        page.on("console", self._record_message)
+        page.on("pageerror", lambda error: self.problems.append(f"uncaught: {error.stack or error}"))
+
+    def open(self, path: str, *, token: str | None = None, node: LocalNode | None = None) -> Page:
+        """Load /ui`path` from a node, by default the first. token: the root token by default; "" for no login."""
+        origin = f"https://{(node or self.running.cluster.nodes[0]).api_address}"
+        self.origins.add(origin)
+        token = self.running.token if token is None else token
+        if token or self.page.url.startswith(origin):
+            if not self.page.url.startswith(origin):
+                self.page.goto(f"{origin}/ui/assets/licenses.txt")
+            self.page.evaluate(
+                """(token) => {
+                    sessionStorage.clear();
+                    const session = {token, displayName: "tester", namespace: "", issued: false};
+                    if (token) sessionStorage.setItem("holdfast.session", JSON.stringify(session));
+                }""",
+                token,
+            )
+        self.page.goto(f"{origin}/ui{path}")
+        return self.page
+
+    def click(self, name: str) -> None:
+        """Click the button or link with exactly this name, in the open dialog if there is one."""
+        scope = self.page.locator("dialog[open], body:not(:has(dialog[open]))").last
+        button = scope.get_by_role("button", name=name, exact=True)
+        button.or_(scope.get_by_role("link", name=name, exact=True)).click()
+
+    def fill(self, label: str, value: str) -> None:
+        self.page.get_by_label(label, exact=True).fill(value)
+
+    def expect_text(self, text: str | re.Pattern[str]) -> None:
+        expect(self.page.get_by_text(text).filter(visible=True).first).to_be_visible()
+
+    def check(self, name: str, *, dark: bool = False) -> None:
+        """Check the current screen with axe-core. dark: also check its contrast in the dark theme.
+
+        With SCREENSHOTS_VARIABLE, always check both themes and the phone width, and save screenshots as `name`-*.png.
+        """
+        page, folder = self.page, os.environ.get(SCREENSHOTS_VARIABLE)
+        expect(page.locator('[aria-busy="true"]')).to_have_count(0)
+        if not page.evaluate("'axe' in window"):
+            page.evaluate(f"() => {{ {_read_axe()} }}")
+
+        def save(variant: str) -> None:
+            if folder:
+                whole = not page.locator("dialog[open]").count()
+                page.screenshot(path=Path(folder, f"{name}-{variant}.png"), full_page=whole)
+
+        save("light")
+        violations = page.evaluate(_RUN_AXE, {})
+        if dark or folder:
+            self._set_theme("dark")
+            save("dark")
+            violations += page.evaluate(_RUN_AXE, {"runOnly": ["color-contrast"]})
+            self._set_theme("light")
+        if folder:
+            page.set_viewport_size(PHONE)
+            save("phone")
+            if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
+                violations.append("the page is wider than a phone")
+            page.set_viewport_size(DESKTOP)
+        assert not violations, f"{name}:\n" + "\n".join(violations)
+
+    def _set_theme(self, theme: Any) -> None:
+        self.page.emulate_media(color_scheme=theme)
+        expect(self.page.locator("html")).to_have_attribute("data-theme", theme)
+
+    def _record_request(self, request: Request) -> None:
+        url = request.url.removeprefix("blob:")
+        if not url.startswith(("data:", *(f"{origin}/" for origin in self.origins))):
+            self.problems.append(f"a request to another origin: {url}")
+        if _TOKEN.search(url):
+            self.problems.append(f"a token in a URL: {url}")
+        if "/v1/" in url:
+            self.requests.append(f"{request.method} {url.partition('/v1/')[2].partition('?')[0]}")
+
+    def _record_message(self, message: ConsoleMessage) -> None:
+        if re.search("Content.Security.Policy|Trusted ?(Type|HTML|Script)", message.text):
+            self.problems.append(message.text)
