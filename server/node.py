@@ -63,6 +63,7 @@ from holdfast.gateways.grpc.seal_provider_service import SealProviderService
 from holdfast.gateways.grpc.snapshot_service import SnapshotService
 from holdfast.gateways.grpc.sys_service import SysService
 from holdfast.gateways.listener import Gateways
+from holdfast.gateways.ui.gateway import UiGateway
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import identity, plugins
@@ -85,6 +86,7 @@ from holdfast.server.forwarding import PeerForwarder, serve_forwarded
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
+from holdfast.server.member_status import MemberStatus, MemberStatuses
 from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.peer_certificates import PeerCertificate
 from holdfast.server.process import DataFolder
@@ -391,6 +393,11 @@ class Node:
     def _operator_mounts(self) -> Sequence[SystemMount]:
         """Return the `sys/` mounts for operating this node and its cluster."""
         consensus, runtime = self._consensus, self._runtime
+        statuses = MemberStatuses(
+            self._network,
+            self._config.node_id,
+            lambda: MemberStatus(sealed=self._seal.sealed, version=holdfast.__version__),
+        )
         return [
             *SealPaths(
                 version=holdfast.__version__,
@@ -404,6 +411,7 @@ class Node:
                 reminder=self._feature_level.reminder,
                 found_cluster=self._automatic_join.found_cluster,
                 join_problem=lambda: self._automatic_join.problem,
+                seconds_until_seal=self._sealing.seconds_until_seal,
                 runtime=runtime,
             ).mounts(),
             *KeyPaths(
@@ -425,7 +433,11 @@ class Node:
             ).mounts(),
             *RaftPaths(consensus, self._raft, admitted=self._joining.admitted, runtime=runtime).mounts(),
             *LeadershipPaths(
-                consensus, folder=self._data_dir, runtime=runtime, api_scheme=self._config.api.scheme
+                consensus,
+                folder=self._data_dir,
+                runtime=runtime,
+                api_scheme=self._config.api.scheme,
+                query_member=statuses.query,
             ).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
             *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
@@ -532,6 +544,7 @@ class Node:
                 self._runtime.now,
                 self._replication.is_secondary,
             ),
+            ui=UiGateway() if self._config.ui else None,
         )
         app = self._shed_load(gateways)
         self._ports = ClientPorts(self._config, app)

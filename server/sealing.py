@@ -147,6 +147,10 @@ class Sealing:
     def check(self) -> None:
         self._guard.check()
 
+    def seconds_until_seal(self) -> float | None:
+        """Return how long this node stays unsealed without further quorum contact, or None if there is no limit."""
+        return self._guard.seconds_until_seal()
+
     async def recover_root_key(self, name: str) -> bytes:
         """Decrypt the root key with an auto-unseal provider. Raises NotFound, or FailedPrecondition if decryption
         fails.

@@ -242,6 +242,17 @@ class QuorumGuard:
         _log.warning("sealed_on_quorum_loss", cause=verdict.value, grace_s=self._grace_s, contact_age_s=round(age_s, 3))
         self._on_sealed()
 
+    def seconds_until_seal(self) -> float | None:
+        """Return how long this node stays unsealed without further quorum contact.
+
+        None if no countdown applies: the node is sealed, is the only voter, has had no contact since it was unsealed,
+        or does not seal on quorum loss.
+        """
+        if self._watch is None or not self._watch.armed or self._seal.sealed:
+            return None
+        age_s, alone = self._consensus.contact()
+        return None if alone else max(0.0, self._grace_s - age_s)
+
     def _on_timer(self) -> None:
         self._timer = self._call_later(self._interval_s, self._on_timer)
         self.check()

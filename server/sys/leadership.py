@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import platform
 import shutil
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
+from holdfast.server.member_status import MemberStatus
 from holdfast.server.sys import sys_mount
 
 
@@ -22,9 +24,19 @@ class LeadershipPaths:
     """Serves the leadership and host paths.
 
     folder: the node's data folder. api_scheme: the scheme that this node advertises, which is assumed for all nodes.
+    query_member: returns a member's own status, or None if it is unknown.
     """
 
-    def __init__(self, consensus: Consensus, *, folder: Path, runtime: Runtime, api_scheme: str = "https") -> None:
+    def __init__(
+        self,
+        consensus: Consensus,
+        *,
+        folder: Path,
+        runtime: Runtime,
+        api_scheme: str = "https",
+        query_member: Callable[[str], Awaitable[MemberStatus | None]] | None = None,
+    ) -> None:
+        self._query_member = query_member
         self._api_scheme = api_scheme
         self._consensus = consensus
         self._folder = folder
@@ -80,9 +92,10 @@ class LeadershipPaths:
 
     async def _members(self, ctx: ActionContext) -> Response:
         status = self._consensus.status()
-        return Response(data={"nodes": [self._member(peer, status) for peer in status.peers]})
+        return Response(data={"nodes": await asyncio.gather(*(self._member(peer, status) for peer in status.peers))})
 
-    def _member(self, peer: PeerProgress, status: ConsensusStatus) -> dict[str, Any]:
+    async def _member(self, peer: PeerProgress, status: ConsensusStatus) -> dict[str, Any]:
+        reported = await self._query_member(peer.member.node_id) if self._query_member and peer.connected else None
         active, silent_ms = peer.member.node_id == status.leader_id, peer.last_contact_ms
         return {
             "hostname": peer.member.node_id,
@@ -90,6 +103,8 @@ class LeadershipPaths:
             "cluster_address": f"https://{peer.member.cluster_address}",
             "active_node": active,
             "last_echo": None if active or silent_ms < 0 else rfc3339_of(self._runtime.wall_clock() - silent_ms / 1000),
+            "sealed": None if reported is None else reported.sealed,
+            "version": "" if reported is None else reported.version,
         }
 
     async def _step_down(self, ctx: ActionContext) -> Response:

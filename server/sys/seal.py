@@ -120,6 +120,7 @@ class SealPaths:
     reminder: returns the advice to show when nothing is more urgent; may be empty.
     found_cluster: called before initializing a node that has no cluster.
     join_problem: returns why the node has not joined a cluster automatically; may be empty.
+    seconds_until_seal: returns how long the node stays unsealed without further quorum contact; None for no limit.
     """
 
     def __init__(
@@ -136,6 +137,7 @@ class SealPaths:
         reminder: Callable[[], str],
         found_cluster: Callable[[], Awaitable[None]] | None = None,
         join_problem: Callable[[], str] = str,
+        seconds_until_seal: Callable[[], float | None] = lambda: None,
         runtime: Runtime,
     ) -> None:
         self._version = version
@@ -149,6 +151,7 @@ class SealPaths:
         self._reminder = reminder
         self._found_cluster = found_cluster
         self._join_problem = join_problem
+        self._seconds_until_seal = seconds_until_seal
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -257,6 +260,7 @@ class SealPaths:
             unhealthy=unhealthy,
             join_problem=self._join_problem(),
         )
+        remaining_s = self._seconds_until_seal()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -277,6 +281,11 @@ class SealPaths:
             "role": part,
             "leader_id": status.leader_id,
             "quorum_contact_age_ms": round(status.quorum_contact_age_s * 1000),
+            "seal_in_ms": None if remaining_s is None else round(remaining_s * 1000),
+            "peers": [  # no addresses, because this path needs no token
+                {"node_id": peer.member.node_id, "voter": peer.member.voter, "connected": peer.connected}
+                for peer in self._consensus.status().peers
+            ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
             "next_step": step or self._reminder(),
         }

@@ -45,6 +45,7 @@ from holdfast.proto.errors import Fatal, HoldfastError, Unavailable
 from holdfast.proto.v1 import kv_pb2, sys_pb2
 from holdfast.server.config import SealSettings
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
+from holdfast.server.member_status import MemberStatus, MemberStatuses
 from holdfast.server.sealing import Sealing
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
@@ -120,6 +121,9 @@ class FrontEndNode:
     def __init__(self, consensus: LocalConsensus, board: Switchboard, *, in_flight_max: int = 100) -> None:
         self.consensus = consensus
         self.port = board.port(consensus.node_id)
+        self._statuses = MemberStatuses(
+            self.port, consensus.node_id, lambda: MemberStatus(sealed=self.seal.sealed, version="test")
+        )
         self.fatal: list[Fatal] = []
         self.metrics = Metrics(version="test")
         self.runtime = runtime = Runtime(random_bytes=stream(consensus.node_id), on_fatal=self.fatal.append)
@@ -206,7 +210,7 @@ class FrontEndNode:
                 runtime=runtime,
             ).mounts(),
             *RaftPaths(consensus, nobody, admitted=self.admit, runtime=runtime).mounts(),
-            *LeadershipPaths(consensus, folder=Path(), runtime=runtime).mounts(),
+            *LeadershipPaths(consensus, folder=Path(), runtime=runtime, query_member=self._statuses.query).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
             *ObservingPaths(
                 mock.Mock(node_id="node"),

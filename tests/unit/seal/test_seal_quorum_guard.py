@@ -64,6 +64,22 @@ async def guarded(*, enabled: bool = True, contact: bool = True, alone: bool = F
         await seal.close()
 
 
+async def test_the_countdown_runs_from_the_last_contact_and_ends_with_the_seal() -> None:
+    async with guarded() as rig:
+        assert rig.guard.seconds_until_seal() == GRACE_S
+        rig.passes(10, contact=False)
+        assert rig.guard.seconds_until_seal() == pytest.approx(GRACE_S - 10)
+        rig.passes(6, contact=False)
+        assert rig.seal.sealed
+        assert rig.guard.seconds_until_seal() is None
+
+
+@pytest.mark.parametrize("case", [{"enabled": False}, {"contact": False}, {"alone": True}])
+async def test_a_node_that_will_not_seal_itself_has_no_countdown(case: dict[str, bool]) -> None:
+    async with guarded(**case) as rig:
+        assert rig.guard.seconds_until_seal() is None
+
+
 async def test_contact_lost_for_the_grace_seals_with_a_reason_and_is_counted_once() -> None:
     async with guarded() as rig:
         held = rig.guard.barrier

@@ -5,6 +5,7 @@ import json
 import logging
 from typing import Any
 
+import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
 from support.front_end import FrontEndNode, serving_node, two_nodes
@@ -178,6 +179,29 @@ async def test_a_node_without_a_quorum_is_sealed_by_whose_token_it_knows() -> No
     assert (await ask(leader, "read", "ha-status"))["nodes"][0]["active_node"] is True
     with pytest.raises(NotFound):
         await ask(leader, "update", "storage/raft/remove-peer", {"server_id": "node-9"})
+    await leader.seal.close()
+    await follower.seal.close()
+
+
+async def test_ha_status_reports_a_sealed_member_and_a_sealed_member_lists_its_peers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    leader, follower = await two_nodes()
+    await ask(follower, "update", "seal")
+    leader.consensus.members |= follower.consensus.members
+    disconnected = (await ask(leader, "read", "ha-status"))["nodes"]
+    assert [node["sealed"] for node in disconnected] == [False, None]
+    status = leader.consensus.status()
+    peers = tuple(msgspec.structs.replace(peer, connected=True) for peer in status.peers)
+    monkeypatch.setattr(leader.consensus, "status", lambda: msgspec.structs.replace(status, peers=peers))
+    nodes = (await ask(leader, "read", "ha-status"))["nodes"]
+    assert {node["hostname"]: (node["sealed"], node["version"]) for node in nodes} == {
+        "node-1": (False, "test"),
+        "node-2": (True, "test"),
+    }
+    status = await ask(follower, "read", "seal-status", token="")
+    assert {"node_id": "node-2", "voter": True, "connected": True} in status["peers"]
+    assert status["seal_in_ms"] is None
     await leader.seal.close()
     await follower.seal.close()
 

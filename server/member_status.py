@@ -1,0 +1,46 @@
+"""The peer call by which a member reports its seal state and its version."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from holdfast.cluster.peer.calls import PeerCalls
+from holdfast.proto.errors import HoldfastError
+from holdfast.server.forwarding import call_member
+
+_CALL = "member.status"
+"""Releases 0.1.0 and 0.2.0 lack this call."""
+
+_TIMEOUT_S = 1.0
+
+
+class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """What only a member itself knows: Raft replicates to a sealed node like to any other."""
+
+    sealed: bool
+    version: str
+
+
+class MemberStatuses:
+    """Reports this node's status to the other members, and queries theirs. read_local: returns this node's status."""
+
+    def __init__(self, calls: PeerCalls, node_id: str, read_local: Callable[[], MemberStatus]) -> None:
+        self._calls = calls
+        self._node_id = node_id
+        self._read_local = read_local
+        calls.serve(_CALL, self._reply)
+
+    async def query(self, node_id: str) -> MemberStatus | None:
+        """Return a member's status, or None if the member is unreachable or runs a release without this call."""
+        if node_id == self._node_id:
+            return self._read_local()
+        try:
+            reply = await call_member(self._calls, node_id, _CALL, b"", timeout_s=_TIMEOUT_S)
+        except HoldfastError:
+            return None
+        return msgspec.msgpack.decode(reply, type=MemberStatus)
+
+    async def _reply(self, _caller: str, _payload: bytes) -> bytes:
+        return msgspec.msgpack.encode(self._read_local())
