@@ -6,7 +6,8 @@ The request is stored under a wrapping token. Unwrapping runs it, against the st
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from datetime import datetime
+from contextlib import aclosing
+from datetime import datetime, timedelta
 from typing import Any
 
 import msgspec
@@ -20,16 +21,20 @@ from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.conditions import Factor
 from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Request
-from holdfast.core.tokens import AuthenticatedToken, by_accessor, tokens_prefix
-from holdfast.core.tokens.store import address_allowed, effective_expiration, entry_at
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, by_accessor, tokens_prefix
+from holdfast.core.tokens.store import address_allowed, by_hash, effective_expiration, entry_at
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction
+
+PENDING_MAX = 1000
+"""The maximum number of pending requests in one list response."""
 
 _ACCESSOR: Mapping[str, Field] = {
     "accessor": Text("Accessor of the wrapping token that was returned for the pending request.", required=True)
@@ -78,10 +83,11 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     def settles(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
         """Return whether the request has the given approvals and has passed the given MFA methods."""
-        return self.methods.issuperset(methods) and all(
-            sum(not one.groups.isdisjoint(approval.groups) for approval in self.approvals) >= one.approvals
-            for one in factors
-        )
+        return self.methods.issuperset(methods) and all(self.count_approvals(one) >= one.approvals for one in factors)
+
+    def count_approvals(self, factor: Factor) -> int:
+        """Return the number of approvals by members of a factor's groups."""
+        return sum(not factor.groups.isdisjoint(approval.groups) for approval in self.approvals)
 
     def request(self, unwrapping: Request) -> Request:
         """Rebuild the original request, with the ID and client address of the request that unwraps it."""
@@ -211,6 +217,8 @@ def approval_mounts() -> Sequence[SystemMount]:
         PathSpec(name, {Operation.UPDATE: one}, one.help, tree=True)
         for name, one in (("authorize", authorize), ("request", status))
     ]
+    listing = OperationSpec(_list_pending, "List the pending requests that the caller made or may approve.")
+    paths.append(PathSpec("pending", {Operation.LIST: listing}, "The requests that await approval.", tree=True))
     return [
         SystemMount(
             "sys/control-group/",
@@ -218,7 +226,7 @@ def approval_mounts() -> Sequence[SystemMount]:
                 "control-group",
                 "Control groups: requests that require approval by other users.",
                 paths,
-                sole_routes=("authorize", "request"),
+                sole_routes=("authorize", "pending", "request"),
             ),
             wrapping_prefix,
         )
@@ -245,7 +253,7 @@ async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
     if not isinstance(subject, Subject):
         raise PermissionDenied("permission denied: an approver's token must have an entity; log in with an auth method")
     await _check_approver(txn, waiting, subject)
-    group_names = frozenset(name for group in subject.groups for name in (group.id, group.name))
+    group_names = _group_names(subject)
     if all(one.groups.isdisjoint(group_names) for one in waiting.factors):
         raise PermissionDenied("permission denied: you are not in any of the groups that can approve this request")
     others = tuple(one for one in waiting.approvals if one.entity_id != subject.id)
@@ -253,6 +261,10 @@ async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
     waiting = msgspec.structs.replace(waiting, approvals=(*others, approval))
     store.put(txn, token, msgspec.structs.replace(wrapped, waiting=msgspec.msgpack.encode(waiting)))
     return Response(data={"approved": waiting.approved})
+
+
+def _group_names(subject: Subject) -> frozenset[str]:
+    return frozenset(name for group in subject.groups for name in (group.id, group.name))
 
 
 async def _check_approver(txn: Transaction, waiting: PendingRequest, subject: Subject) -> None:
@@ -272,12 +284,57 @@ async def _check_approver(txn: Transaction, waiting: PendingRequest, subject: Su
 
 async def _read_status(ctx: HandlerContext, tree: StorageView) -> Response:
     _, _, wrapped, waiting = await _load_pending(ctx, tree)
-    status: dict[str, Any] = {
+    return Response(data=_describe(wrapped, waiting))
+
+
+async def _list_pending(ctx: HandlerContext, tree: StorageView) -> Response:
+    assert isinstance(tree, Transaction)
+    token_store, visible = tree.view(tokens_prefix(ctx.scope)), dict[str, Any]()
+    warnings: tuple[str, ...] = ()
+    async with aclosing(store.scan_pending(tree, ctx.scope)) as records:
+        async for token_hash, wrapped in records:
+            token = await by_hash(token_store, token_hash, now=ctx.now)
+            if token is None:
+                continue
+            waiting = await load_pending_request(tree, wrapped)
+            if not _is_visible(ctx, waiting):
+                continue
+            if len(visible) == PENDING_MAX:
+                warnings = (f"only {PENDING_MAX} pending requests are listed: look up others by their accessors",)
+                break
+            visible[token.entry.accessor] = _describe(wrapped, waiting)
+    return Response(data={"keys": list(visible), "key_info": visible}, warnings=warnings)
+
+
+def _is_visible(ctx: HandlerContext, waiting: PendingRequest) -> bool:
+    """Return whether the caller is the requester, is in a group that approves the request, or has a root token."""
+    subject = ctx.caller.facts
+    if ROOT_POLICY in ctx.caller.policies:
+        return True
+    if not isinstance(subject, Subject) or ctx.caller.scope.path != waiting.namespace:
+        return False  # another namespace may have groups with the same names
+    group_names = _group_names(subject)
+    return subject.id == waiting.entity_id or any(not one.groups.isdisjoint(group_names) for one in waiting.factors)
+
+
+def _describe(wrapped: Wrapped, waiting: PendingRequest) -> dict[str, Any]:
+    """Describe a pending request without its parameters, which may be secret."""
+    return {
         "approved": waiting.approved,
         "request_path": wrapped.path,
         "request_operation": waiting.operation.value,
         "request_entity": {"id": waiting.entity_id, "name": waiting.entity_name},
         "request_node": waiting.node,
         "authorizations": [{"entity_id": one.entity_id, "entity_name": one.entity_name} for one in waiting.approvals],
+        "creation_time": rfc3339(wrapped.created),
+        "expire_time": rfc3339(wrapped.created + timedelta(seconds=wrapped.ttl_s)),
+        "factors": [
+            {
+                "name": one.name,
+                "groups": sorted(one.groups),
+                "required": one.approvals,
+                "approvals": waiting.count_approvals(one),
+            }
+            for one in waiting.factors
+        ],
     }
-    return Response(data=status)

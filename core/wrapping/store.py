@@ -6,7 +6,7 @@ The response is deleted with the token.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from datetime import datetime
 from typing import Any
 
@@ -16,6 +16,7 @@ from holdfast.core import tokens
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.request import Response
@@ -90,6 +91,15 @@ async def rewrap(
 async def find(txn: Transaction, token: AuthenticatedToken) -> Wrapped | None:
     """Return the record under a token, or None if it is not an unused wrapping token."""
     return decode_record(await _view(txn, token.scope).get(token.hash), Wrapped, "a wrapped response's record")
+
+
+async def scan_pending(txn: Transaction, scope: Scope) -> AsyncGenerator[tuple[str, Wrapped], None]:
+    """Yield the token hash and the record of each request in a namespace that awaits approval, expired or not."""
+    view = _view(txn, scope)
+    async for token_hash in scan(view, ""):
+        wrapped = decode_record(await view.get(token_hash), Wrapped, "a wrapped response's record")
+        if wrapped is not None and wrapped.waiting:
+            yield token_hash, wrapped
 
 
 def put(txn: Transaction, token: AuthenticatedToken, wrapped: Wrapped) -> None:

@@ -89,6 +89,33 @@ def test_what_the_compiler_does_not_know_is_refused(condition: str, words: str) 
         read(rule(condition))
 
 
+async def test_pending_requests_are_listed_for_the_requester_the_approvers_and_root_until_they_expire() -> None:
+    them = await people()
+    may_list = 'path "sys/control-group/*" { capabilities = ["update", "list"] }'
+    await them.policy("ada", rule(control_group(2)) + may_list)
+    for name in ("bob", "dan"):
+        await them.policy(name, may_list)
+    await them.node.ask("update", "sys/wrapping/wrap", {"not": "pending"}, wrap_ttl_s=86_400)
+    accessor = (await them.waiting("ada", "update", "secret/data/db", {"data": {"password": "hunter2"}}))["accessor"]
+    await them.approve("bob", accessor)
+
+    async def pending(name: str) -> dict[str, Any]:
+        return dict(((await them.ask(name, "list", "sys/control-group/pending")).data or {})["key_info"])
+
+    listed = await pending("bob")
+    assert list(listed) == [accessor]
+    assert listed[accessor]["request_path"] == "secret/data/db"
+    assert listed[accessor]["factors"] == [{"name": "ops", "groups": ["ops"], "required": 2, "approvals": 1}]
+    assert "hunter2" not in str(listed)
+    assert await pending("ada") == listed
+    assert (await them.node.ask("list", "sys/control-group/pending"))["key_info"] == listed
+    assert await pending("dan") == {}
+    with pytest.raises(PermissionDenied):
+        await pending("cid")
+    them.node.time += 4 * 3600 + 1
+    assert await pending("bob") == {}
+
+
 async def test_an_answer_waits_until_enough_others_have_approved() -> None:
     them = await people()
     await them.policy("ada", rule(control_group(2)) + 'path "sys/control-group/*" { capabilities = ["update"] }')
@@ -207,18 +234,20 @@ async def test_a_group_of_the_same_name_in_another_namespace_approves_nothing() 
     await node.ask("update", "sys/mounts/secret", {"type": "kv", "options": {"version": "2"}}, **inside)
     await node.ask("update", "secret/data/db", {"data": SECRET}, **inside)
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"}, **inside)
-    may = 'path "sys/control-group/*" { capabilities = ["update"] }'
+    may = 'path "sys/control-group/*" { capabilities = ["update", "list"] }'
     await node.ask("update", "sys/policies/acl/may", {"policy": may}, **inside)
     await node.ask("update", "auth/userpass/users/eve", {"password": "eve", "token_policies": "may"}, **inside)
     login = await node.auth("auth/userpass/login/eve", {"password": "eve"}, token="", **inside)
     them.tokens["eve"] = login["client_token"]
     await node.ask("update", "identity/group", {"name": "ops", "member_entity_ids": [login["entity_id"]]}, **inside)
     await them.policy("ada", rule(control_group(), "tenant/secret/data/*"))
-    await them.policy("bob", 'path "tenant/sys/control-group/*" { capabilities = ["update"] }')
+    await them.policy("bob", 'path "tenant/sys/control-group/*" { capabilities = ["update", "list"] }')
     waiting = await them.waiting("ada", "read", "secret/data/db", **inside)
     accessor = {"accessor": waiting["accessor"]}
     with pytest.raises(PermissionDenied, match="same namespace"):
         await them.ask("eve", "update", "sys/control-group/authorize", accessor, **inside)
+    for name, expected in (("eve", []), ("bob", [accessor["accessor"]])):
+        assert ((await them.ask(name, "list", "sys/control-group/pending", **inside)).data or {})["keys"] == expected
     approved = await them.ask("bob", "update", "sys/control-group/authorize", accessor, **inside)
     assert approved.data == {"approved": True}
     answer = await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting["token"]})
