@@ -82,6 +82,7 @@ EFFECTS = (
     ),
     Effect("issuer.import", "update config/ca", _vault_routes("issuers/import/bundle", "issuers/import/cert")),
     Effect("issuer.set_default", "update config/issuers", _vault_routes("root/replace")),
+    Effect("certificate.list", "list certs", (Via("list certs/detailed", Check.NOT_EXCLUDED),)),
     Effect("certificate.revoke", "update revoke", _vault_routes("revoke-with-key")),
 )
 

@@ -8,10 +8,11 @@ from typing import Any
 
 import msgspec
 from cryptography import x509
+from cryptography.x509.oid import NameOID
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.names import scan, scan_sorted, select_page
+from holdfast.core.plugin.names import paced, scan, scan_sorted, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, records
@@ -138,6 +139,35 @@ async def certificates(ctx: HandlerContext, view: StorageView) -> Response:
     if not page.keys:
         raise NotFound("no stored certificates were found in this mount")
     return Response(data={"keys": page.keys}, warnings=page.warnings)
+
+
+async def detailed_certificates(ctx: HandlerContext, view: StorageView) -> Response:
+    """List the stored certificates with their names, validity and revocation times."""
+    listed = await certificates(ctx, view)
+    assert listed.data is not None
+    key_info: dict[str, Any] = {}
+    async for serial in paced(listed.data["keys"]):
+        record = await records.find(view, f"certs/{serial.replace(':', '-')}", Certificate)
+        if record is not None:
+            key_info[serial] = _summarize(record)
+    return Response(data={"keys": list(key_info), "key_info": key_info}, warnings=listed.warnings)
+
+
+def _summarize(record: Certificate) -> dict[str, Any]:
+    parsed = x509.load_der_x509_certificate(record.certificate)
+    common_names = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+    extensions = [extension.value for extension in parsed.extensions]
+    alternatives = [value for value in extensions if isinstance(value, x509.SubjectAlternativeName)]
+    return {
+        "common_name": str(common_names[0].value) if common_names else "",
+        "dns_names": [name for names in alternatives for name in names.get_values_for_type(x509.DNSName)],
+        "issuer": parsed.issuer.rfc4514_string(),
+        "issuer_id": record.issuer_id,
+        "is_ca": any(isinstance(value, x509.BasicConstraints) and value.ca for value in extensions),
+        "not_before": rfc3339(parsed.not_valid_before_utc),
+        "not_after": rfc3339(parsed.not_valid_after_utc),
+        "revocation_time": record.revoked,
+    }
 
 
 async def _load_certificate(ctx: HandlerContext, view: StorageView) -> Certificate:

@@ -135,6 +135,7 @@ PKI = Conformance(
         Sample("update", "root/sign-intermediate", {"csr": _REQUEST, "common_name": "Below"}),
         Sample("update", "intermediate/generate/internal", {"common_name": "Below", "key_type": "ed25519"}),
         Sample("list", "certs"),
+        Sample("list", "certs/detailed"),
         Sample("read", "cert/11:22", refused=NotFound),
         Sample("update", "revoke", {"serial_number": "11:22"}, refused=InvalidArgument),
         Sample("read", "crl"),

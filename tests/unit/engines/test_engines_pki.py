@@ -25,6 +25,21 @@ def names(certificate: x509.Certificate) -> list[str]:
     return [str(one.value) for one in found]
 
 
+async def test_the_detailed_list_has_names_expiry_and_revocation_in_pages() -> None:
+    node = await pki()
+    leaf = await node.ask("update", "pki/issue/r", {"common_name": "a.example.com", "alt_names": "b.example.com"})
+    await node.ask("update", "pki/revoke", {"serial_number": leaf["serial_number"]})
+    listed = (await node.ask("list", "pki/certs/detailed"))["key_info"]
+    summary = listed[leaf["serial_number"]]
+    assert (summary["common_name"], summary["dns_names"]) == ("a.example.com", ["a.example.com", "b.example.com"])
+    assert (summary["issuer"], summary["is_ca"], summary["revocation_time"]) == ("CN=Root", False, int(node.time))
+    assert datetime.fromisoformat(summary["not_after"]) == parsed(leaf).not_valid_after_utc
+    assert [one["common_name"] for one in listed.values() if one["is_ca"]] == ["Root"]
+    first = await node.ask("list", "pki/certs/detailed", {"limit": 1})
+    second = await node.ask("list", "pki/certs/detailed", {"limit": 1, "after": first["keys"][0]})
+    assert first["key_info"] | second["key_info"] == listed
+
+
 async def test_a_certificate_says_what_role_and_request_say() -> None:
     node = await pki({**WEB, "organization": "Example", "ttl": "1h", "max_ttl": "2h", "ext_key_usage": "TimeStamping"})
     found = await issued(node, alt_names="b.example.com", ip_sans="10.0.0.1,::1", ttl="90m")
