@@ -135,6 +135,7 @@ def _operation(
     if unguarded or getattr(spec, "unauthenticated", False):
         result["security"] = []
     if operation.writes and operation is not Operation.DELETE:
+        result["x-holdfast-partial-update"] = operation is Operation.PATCH or _is_partial_update(declared)
         schema = schema_of(declared.fields, free_form=declared.free_form)
         if schema["properties"] or declared.free_form:
             result["requestBody"] = {
@@ -156,6 +157,17 @@ def _operation(
     if parameters:
         result["parameters"] = list(parameters.values())
     return result
+
+
+def _is_partial_update(declared: OperationSpec) -> bool:
+    """Return whether omitted parameters keep their stored values: none is required or gets a default.
+
+    A client that edits an object with any other operation must also send the values that it did not change.
+    """
+    return not declared.free_form and all(
+        not field.required and (field.default is None or (field.secret and not field.default))
+        for field in declared.fields.values()
+    )
 
 
 def _is_list(operation: Mapping[str, Any] | None) -> bool:
