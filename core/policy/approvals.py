@@ -6,7 +6,6 @@ The request is stored under a wrapping token. Unwrapping runs it, against the st
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import aclosing
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -21,6 +20,7 @@ from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.names import PAGING, paced, read_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.conditions import Factor
 from holdfast.core.policy.templates import Subject
@@ -32,9 +32,6 @@ from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import decode_record
 from holdfast.storage.transaction import Transaction
-
-PENDING_MAX = 1000
-"""The maximum number of pending requests in one list response."""
 
 _ACCESSOR: Mapping[str, Field] = {
     "accessor": Text("Accessor of the wrapping token that was returned for the pending request.", required=True)
@@ -217,7 +214,7 @@ def approval_mounts() -> Sequence[SystemMount]:
         PathSpec(name, {Operation.UPDATE: one}, one.help, tree=True)
         for name, one in (("authorize", authorize), ("request", status))
     ]
-    listing = OperationSpec(_list_pending, "List the pending requests that the caller made or may approve.")
+    listing = OperationSpec(_list_pending, "List the pending requests that the caller made or may approve.", PAGING)
     paths.append(PathSpec("pending", {Operation.LIST: listing}, "The requests that await approval.", tree=True))
     return [
         SystemMount(
@@ -290,20 +287,13 @@ async def _read_status(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _list_pending(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     token_store, visible = tree.view(tokens_prefix(ctx.scope)), dict[str, Any]()
-    warnings: tuple[str, ...] = ()
-    async with aclosing(store.scan_pending(tree, ctx.scope)) as records:
-        async for token_hash, wrapped in records:
-            token = await by_hash(token_store, token_hash, now=ctx.now)
-            if token is None:
-                continue
-            waiting = await load_pending_request(tree, wrapped)
-            if not _is_visible(ctx, waiting):
-                continue
-            if len(visible) == PENDING_MAX:
-                warnings = (f"only {PENDING_MAX} pending requests are listed: look up others by their accessors",)
-                break
+    async for token_hash, wrapped in store.scan_pending(tree, ctx.scope):
+        token = await by_hash(token_store, token_hash, now=ctx.now)
+        if token is not None and _is_visible(ctx, waiting := await load_pending_request(tree, wrapped)):
             visible[token.entry.accessor] = _describe(wrapped, waiting)
-    return Response(data={"keys": list(visible), "key_info": visible}, warnings=warnings)
+    page = await read_page(paced(sorted(key for key in visible if key > ctx.data["after"])), ctx.data["limit"])
+    key_info = {accessor: visible[accessor] for accessor in page.keys}
+    return Response(data={"keys": page.keys, "key_info": key_info}, warnings=page.warnings)
 
 
 def _is_visible(ctx: HandlerContext, waiting: PendingRequest) -> bool:

@@ -21,7 +21,7 @@ from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.names import PAGING, Limit
+from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import ca_generation as authorities
 from holdfast.engines.pki import config_endpoints as settings
@@ -308,7 +308,7 @@ _CERTIFICATES = (
         list=OperationSpec(
             reading.detailed_certificates,
             "List the stored certificates with their names, validity and revocation times.",
-            {**PAGING, "limit": Limit("The maximum number of certificates, up to 1,000.", ceiling=1000, default=1000)},
+            PAGING,
         ),
     ),
     _path(

@@ -191,9 +191,9 @@ async def test_ha_status_reports_a_sealed_member_and_a_sealed_member_lists_its_p
     leader.consensus.members |= follower.consensus.members
     disconnected = (await ask(leader, "read", "ha-status"))["nodes"]
     assert [node["sealed"] for node in disconnected] == [False, None]
-    status = leader.consensus.status()
-    peers = tuple(msgspec.structs.replace(peer, connected=True) for peer in status.peers)
-    monkeypatch.setattr(leader.consensus, "status", lambda: msgspec.structs.replace(status, peers=peers))
+    before = leader.consensus.status()
+    peers = tuple(msgspec.structs.replace(peer, connected=True) for peer in before.peers)
+    monkeypatch.setattr(leader.consensus, "status", lambda: msgspec.structs.replace(before, peers=peers))
     nodes = (await ask(leader, "read", "ha-status"))["nodes"]
     assert {node["hostname"]: (node["sealed"], node["version"]) for node in nodes} == {
         "node-1": (False, "test"),
