@@ -24,6 +24,7 @@ class SealStatus:
     nonce: identifies the unseal attempt in progress.
     seal_providers: the result of the node's last check of each provider, in the order in which they are tried.
     next_step: what the operator should do next; empty if no action is needed.
+    import_state: "importing", "inactive" or "active" if the cluster imported a Vault snapshot; otherwise empty.
     """
 
     type: str
@@ -44,6 +45,7 @@ class SealStatus:
     quorum_contact_age: timedelta = timedelta(0)
     seal_providers: tuple[SealProviderHealth, ...] = ()
     next_step: str = ""
+    import_state: str = ""
 
 
 @dataclass(frozen=True)
@@ -135,6 +137,7 @@ class HealthState(enum.StrEnum):
     UNINITIALIZED = "uninitialized"
     NO_LEADER = "no_leader"
     DR_SECONDARY = "dr_secondary"
+    IMPORTING = "importing"
 
 
 @dataclass(frozen=True)

@@ -66,6 +66,7 @@ from holdfast.core.plugin.times import LONGEST_TTL_S, rfc3339
 from holdfast.core.policy import Policy
 from holdfast.core.policy.approvals import approval_mounts
 from holdfast.core.policy.engine import policy_mounts
+from holdfast.core.policy.imported import policy_import_mounts
 from holdfast.core.policy.passwords import password_mounts
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.engine import quota_mounts
@@ -170,7 +171,7 @@ class Core:
         policies = StoredPolicies()
         methods, batch = methods or {}, BatchTokens(self._gate)
         documents = Introspection(policies, lambda table, scope: router.mounted(table, scope))
-        mounts = [*system_mounts(engines, methods, batch), *password_mounts()]
+        mounts = [*system_mounts(engines, methods, batch), *password_mounts(), *policy_import_mounts()]
         mounts += policy_mounts(policies, batch, lambda *query: router.find(*query))
         network = network or NetworkGuard(runtime=runtime)
         mounts += [*lockout_mounts(), *network_mounts(network, node_id, self._find_rule_problem), *namespace_mounts()]

@@ -110,7 +110,9 @@ async def _enable_cors(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("an origin must have the form https://HOST[:PORT]", field="allowed_origins")
     if not all(map(_HEADER_NAME.fullmatch, headers)):
         raise InvalidArgument("allowed_headers must contain only HTTP header names", field="allowed_headers")
-    await _update(view, allowed_origins=origins, allowed_headers=(*STANDARD_CORS_HEADERS, *headers))
+    await _update(
+        view, allowed_origins=origins, allowed_headers=tuple(dict.fromkeys((*STANDARD_CORS_HEADERS, *headers)))
+    )
     return Response()
 
 

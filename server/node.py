@@ -34,6 +34,7 @@ from holdfast.cluster.snapshot.spool import Spool
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.core import Core
+from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.pipeline.node_operations import not_joined
@@ -83,6 +84,7 @@ from holdfast.server.config import (
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
+from holdfast.server.import_status import ImportStatus
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
@@ -336,6 +338,8 @@ class Node:
         """Create the request pipeline and the watches."""
         config, runtime = self._config, self._runtime
         self._rate_limiter = rate_limiter(self._metrics, runtime)
+        self._import_status = ImportStatus(lambda key: self._raft.state.get(key), self._barrier)
+        self._metrics.add_collector(self._import_status)
         self._core = Core(
             node_id=config.node_id,
             consensus=self._consensus,
@@ -409,6 +413,7 @@ class Node:
                 bootstrap=self._bootstrap,
                 health=self._health,
                 reminder=self._feature_level.reminder,
+                import_phase=self._import_status.get_phase,
                 found_cluster=self._automatic_join.found_cluster,
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
@@ -491,6 +496,7 @@ class Node:
                 initialized=self._seal.initialized,
                 sealed=self._seal.sealed,
                 secondary=self._replication.state_tracker.closed,
+                importing=self._import_status.get_phase() is Phase.IMPORTING,
             ),
             node_id=self._config.node_id,
             version=holdfast.__version__,

@@ -68,6 +68,7 @@ def status_facts(status: SealStatus) -> dict[str, Any]:
         "last_seal_time": timestamp(status.last_seal_time),
         "seal_providers": [health_facts(provider) for provider in status.seal_providers],
         "next_step": status.next_step or None,
+        **({"import_state": status.import_state} if status.import_state else {}),
     }
 
 
@@ -98,6 +99,8 @@ def status_text(status: SealStatus) -> str:
     rows["Cluster Name"] = status.cluster_name
     if status.cluster_id:
         rows["Cluster ID"] = status.cluster_id
+    if status.import_state:
+        rows["Import State"] = status.import_state
     rows["Version"] = status.version
     text = pairs(rows)
     return f"{text}\n\n{status.next_step}" if status.next_step else text

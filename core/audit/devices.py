@@ -20,12 +20,12 @@ import structlog
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.broker import AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
-from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_BYTES
+from holdfast.core.audit.hashing import AUDIT_PREFIX, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
 from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, WritesFiles, chain_mac
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import AuditFailed, Corruption, FailedPrecondition, HoldfastError
+from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError
 from holdfast.storage.transaction import Transaction
 
 REOPEN_S = 1.0
@@ -361,6 +361,4 @@ def _identity(record: bytes | None) -> bytes | None:
 
 def chain_key(audit_key: bytes | None) -> bytes:
     """Derive the hash chain key from the cluster's audit key. Raises Corruption if the audit key is missing."""
-    if audit_key is None or len(audit_key) != KEY_BYTES:
-        raise Corruption("the audit key is missing or damaged: restore this cluster from a snapshot")
-    return hmac.digest(audit_key, _CHAIN_PURPOSE, "sha256")
+    return hmac.digest(split_key(audit_key)[0], _CHAIN_PURPOSE, "sha256")

@@ -9,7 +9,7 @@ from uuid import UUID
 
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import AuditDevices, chain_key
-from holdfast.core.audit.hashing import AUDIT_PREFIX, Hasher
+from holdfast.core.audit.hashing import AUDIT_PREFIX, SALT_BYTES_MAX, Hasher, split_key
 from holdfast.core.audit.table import Device
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
@@ -31,9 +31,13 @@ _ENABLE: Mapping[str, Field] = {
 
 
 def audit_mounts(devices: AuditDevices) -> Sequence[SystemMount]:
-    """Return the audit system mounts. All three use `local/audit`, which holds the audit key and the device table."""
+    """Return the audit system mounts. All use `local/audit`, which holds the audit key and the device table."""
+    engine = AuditEngine(devices)
     return [
-        SystemMount("sys/audit/", AuditEngine(devices), AUDIT_PREFIX),
+        SystemMount("sys/audit/", engine, AUDIT_PREFIX),
+        SystemMount(
+            "sys/import/audit/", Paths("import-audit", "Imports audit devices.", engine.import_paths()), AUDIT_PREFIX
+        ),
         SystemMount(
             "sys/audit-hash/", Paths("audit-hash", _HASH.help, (_HASH,), sole_routes=("{device}",)), AUDIT_PREFIX
         ),
@@ -74,6 +78,27 @@ class AuditEngine:
                 sudo=True,
             ),
         )
+
+    def import_paths(self) -> Sequence[PathSpec]:
+        """Return the paths below `sys/import/audit/`."""
+        salt = {"salt": Text("Salt of a Vault audit device.", required=True, secret=True, bytes_max=SALT_BYTES_MAX)}
+        operations = {
+            "device/{device}": OperationSpec(
+                self._import,
+                "Enable an audit device unless its path is in use.",
+                _ENABLE,
+                asks_outside=True,
+                imports=True,
+            ),
+            "salt": OperationSpec(_import_salt, "Hash audited values with Vault's salt.", salt, imports=True),
+            "check": OperationSpec(_check_enabled, "Fail unless an audit device is enabled.", imports=True),
+        }
+        return [PathSpec(pattern, {Operation.UPDATE: spec}) for pattern, spec in operations.items()]
+
+    async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
+        if f"{ctx.fields['device']}/" in table.decode(await view.get(table.TABLE_NAME)):
+            return Response()  # the import is resumed, or the operator has enabled a replacement
+        return await self._enable(ctx, view)
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         devices = table.decode(await view.get(table.TABLE_NAME))
@@ -133,6 +158,20 @@ class AuditEngine:
             raise NotFound("no audit device is enabled at this path: see sys/audit")
         view.put(table.TABLE_NAME, table.encode(devices))
         return Response()
+
+
+async def _import_salt(ctx: HandlerContext, view: StorageView) -> Response:
+    view.put("key", split_key(await view.get("key"))[0] + ctx.data["salt"].encode())
+    return Response()
+
+
+async def _check_enabled(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    if not table.decode(await view.get(table.TABLE_NAME)):
+        raise FailedPrecondition(
+            "Vault audits every request, and this cluster has no audit device: enable one with `holdfast audit"
+            " enable`, then run the import again"
+        )
+    return Response()
 
 
 async def hash_value(ctx: HandlerContext, view: StorageView) -> Response:

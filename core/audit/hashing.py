@@ -15,6 +15,11 @@ AUDIT_PREFIX = "local/audit"
 KEY_PATH = f"{AUDIT_PREFIX}/key"
 
 KEY_BYTES = 32
+"""The size of the audit key. After an import, its record continues with the salt of one of Vault's audit devices. That
+salt then keys the hashes of values, so that old and new logs can be searched together. It never keys the hash chain.
+"""
+
+SALT_BYTES_MAX = 64
 
 
 class Detail(NamedTuple):
@@ -48,9 +53,8 @@ class Hasher:
     @classmethod
     def load(cls, key: bytes | None) -> Hasher:
         """Return the hasher for the stored key. Raises Corruption if the key is missing or damaged."""
-        if key is None or len(key) != KEY_BYTES:
-            raise Corruption("the audit key is missing or damaged: restore this cluster from a snapshot")
-        return cls(key)
+        own_key, imported_salt = split_key(key)
+        return cls(imported_salt or own_key)
 
     def hash(self, value: str) -> str:
         """Return "hmac-sha256:" and the hex digest, as Vault does, or "" for an empty value."""
@@ -80,6 +84,13 @@ class Hasher:
         """Hash each string. This is a fast path for long lists of keys."""
         keyed = self._keyed.hex
         return ["hmac-sha256:" + keyed(value.encode("utf-8", "surrogatepass")) if value else "" for value in values]
+
+
+def split_key(record: bytes | None) -> tuple[bytes, bytes]:
+    """Return the audit key and the imported salt, which is usually empty. Raises Corruption."""
+    if record is None or not KEY_BYTES <= len(record) <= KEY_BYTES + SALT_BYTES_MAX:
+        raise Corruption("the audit key is missing or damaged: restore this cluster from a snapshot")
+    return record[:KEY_BYTES], record[KEY_BYTES:]
 
 
 def create_key(view: StorageView, random_bytes: Callable[[int], bytes]) -> None:

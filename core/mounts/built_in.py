@@ -35,6 +35,7 @@ class TokenTuning(msgspec.Struct, frozen=True, kw_only=True):
     description: str = BUILT_IN[TOKEN_PATH][1]
     default_ttl_s: int = 0
     max_ttl_s: int = 0
+    imported_accessor: str = ""
     format: int = FORMAT
 
 
@@ -53,7 +54,11 @@ async def built_in_mounts(view: StorageView, scope: Scope) -> dict[str, Mount]:
     tuning = await view.parsed(TOKEN_TUNING_NAME, _decode_tuning) or TokenTuning()
     config = MountConfig(default_lease_ttl_s=tuning.default_ttl_s, max_lease_ttl_s=tuning.max_ttl_s)
     mounts[TOKEN_PATH] = msgspec.structs.replace(
-        mounts[TOKEN_PATH], kind=Kind.AUTH, description=tuning.description, config=config
+        mounts[TOKEN_PATH],
+        kind=Kind.AUTH,
+        description=tuning.description,
+        config=config,
+        imported_accessor=tuning.imported_accessor,
     )
     return mounts
 

@@ -74,6 +74,15 @@ _WRITE: Mapping[str, Field] = {
     "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG),
     **mount_tuning.CONFIG,
 }
+_IMPORT: Mapping[str, Field] = {
+    **_WRITE,
+    "uuid": Text(
+        "UUID of the mount.", required=True, pattern="[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", rule="a UUID"
+    ),
+    "accessor": Text(
+        "Accessor of the mount.", required=True, pattern="[A-Za-z0-9_-]{1,128}", rule="letters, digits, '_' and '-'"
+    ),
+}
 _MOUNT = {"path": "Path of the mount. Append /tune for its settings."}
 _PLUGIN_FIELDS = {
     "deprecation_status": "supported",
@@ -171,6 +180,31 @@ class MountsEngine:
         )
         return with_effects(paths, _EFFECTS)
 
+    def import_paths(self) -> Sequence[PathSpec]:
+        """Return the paths below `sys/import/mount/`, which enable a mount with its UUID and accessor from Vault."""
+        spec = OperationSpec(self._import, "Import a mount.", _IMPORT, imports=True)
+        return [PathSpec(f"{kind}/{{path...}}", {Operation.UPDATE: spec}) for kind in ("mounts", "auth")]
+
+    async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
+        path, settings = _parse_target(ctx)
+        if settings:
+            raise InvalidArgument('a mount path must not end in "tune"', field="path")
+        if path == TOKEN_PATH:
+            return await self._tune_token_method(ctx, view)
+        await check_no_namespace(view, path)
+        table, uuid, accessor = await mount_table_in(view), ctx.data["uuid"], ctx.data["accessor"]
+        others = MountTable({other: mount for other, mount in table.mounts.items() if mount.uuid != uuid})
+        mount = msgspec.structs.replace(self._enable(ctx, others, path), uuid=uuid, imported_accessor=accessor)
+        if any(other.accessor == accessor for other in others.mounts.values()):
+            raise AlreadyExists("another mount has this accessor")
+        if mount.records(ctx.scope) in table.dropping:  # garbage collection would delete the imported data
+            raise FailedPrecondition("the mount was disabled during this import: import into a new cluster")
+        await self._check_lockout(view, mount)
+        record = MountTable({**others.mounts, path: mount}, table.dropping).encode()
+        check_table_size(record, "the mount table", "disable unused mounts in Vault")
+        view.put(MOUNTS_NAME, record)
+        return Response()
+
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         path, settings = _parse_target(ctx)
         await check_no_namespace(view, path)
@@ -206,6 +240,7 @@ class MountsEngine:
             description=mount.description,
             default_ttl_s=mount.config.default_lease_ttl_s,
             max_ttl_s=mount.config.max_lease_ttl_s,
+            imported_accessor=ctx.data.get("accessor") or mount.imported_accessor,
         )
         view.put(TOKEN_TUNING_NAME, msgspec.msgpack.encode(tuning))
         return Response()

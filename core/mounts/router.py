@@ -266,7 +266,7 @@ class Router:
         found = [
             MountedEngine(mount.path, mount.engine, "system", _public(patterns), view_prefix=_prefix(mount, scope))
             for mount, patterns in self._system.values()
-            if callable(mount.view_prefix) or scope.is_root
+            if (callable(mount.view_prefix) or scope.is_root) and _public(patterns)
         ]
         for path, stored in table.mounts.items():
             if (engine := self._engines.get((stored.kind, stored.type))) is not None:

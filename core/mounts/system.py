@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
 from holdfast.core.mounts.engine import MountsEngine
-from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import Engine, PathSpec
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
@@ -32,8 +32,10 @@ def system_mounts(
     engines: Mapping[str, Engine], methods: Mapping[str, Engine], batch: BatchTokens
 ) -> Sequence[SystemMount]:
     """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
+    mounts = MountsEngine(engines, methods)
     return [
-        SystemMount("sys/", MountsEngine(engines, methods), Scope.shared),
+        SystemMount("sys/", mounts, Scope.shared),
+        SystemMount("sys/import/mount/", Paths("import-mount", "Imports mounts.", mounts.import_paths()), Scope.shared),
         SystemMount("cubbyhole/", CubbyholeEngine(), cubbyhole_prefix),
         SystemMount("auth/token/", TokenEngine(batch, methods), tokens_prefix),
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),

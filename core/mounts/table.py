@@ -81,6 +81,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     created: RFC 3339, UTC.
     local: the mount exists on all replicated clusters, but each has its own data.
     unused: the mount was created by initialization and was never written to, tuned or moved.
+    imported_accessor: the accessor that the mount had in Vault, which policies and identity aliases refer to.
     """
 
     type: str
@@ -92,6 +93,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     config: MountConfig = MountConfig()
     local: bool = False
     unused: bool = False
+    imported_accessor: str = ""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""
@@ -100,7 +102,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def accessor(self) -> str:
         """The identifier that survives moves, in Vault's format: "kv_1a2b3c4d" or "auth_userpass_1a2b3c4d"."""
-        return f"{'auth_' if self.kind is Kind.AUTH else ''}{self.type}_{self.uuid[:8]}"
+        return self.imported_accessor or f"{'auth_' if self.kind is Kind.AUTH else ''}{self.type}_{self.uuid[:8]}"
 
 
 class _Table(msgspec.Struct, frozen=True, kw_only=True):

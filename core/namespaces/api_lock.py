@@ -48,7 +48,7 @@ async def _lock(ctx: HandlerContext, tree: StorageView) -> Response:
     if table.by_path[path].lock is not None:
         raise FailedPrecondition("the namespace is already locked: unlock it with its unlock key or with a root token")
     key = base64.urlsafe_b64encode(ctx.random_bytes(KEY_BYTES)).decode()
-    _store_lock(txn, table, path, hashlib.sha256(key.encode()).digest())
+    store_lock(txn, table, path, hash_key(key))
     return Response(data={"unlock_key": key})
 
 
@@ -64,9 +64,9 @@ async def _unlock(ctx: HandlerContext, tree: StorageView) -> Response:
             "provide the unlock_key that was returned when the namespace was locked, or use a root token",
             field="unlock_key",
         )
-    if key and not hmac.compare_digest(hashlib.sha256(key.encode(errors="surrogatepass")).digest(), lock):
+    if key and not hmac.compare_digest(hash_key(key), lock):
         raise PermissionDenied("unlock_key is not the key that unlocks this namespace")
-    _store_lock(txn, table, path, None)
+    store_lock(txn, table, path, None)
     return Response()
 
 
@@ -82,6 +82,12 @@ async def _target(ctx: HandlerContext, tree: StorageView) -> tuple[Transaction, 
     return tree, table, path
 
 
-def _store_lock(txn: Transaction, table: Namespaces, path: str, lock: bytes | None) -> None:
+def hash_key(key: str) -> bytes:
+    """Return the stored form of an unlock key."""
+    return hashlib.sha256(key.encode(errors="surrogatepass")).digest()
+
+
+def store_lock(txn: Transaction, table: Namespaces, path: str, lock: bytes | None) -> None:
+    """Lock a namespace with the hash of a key, or unlock it with None."""
     changed = msgspec.structs.replace(table.by_path[path], lock=lock)
     txn.put(TABLE_PATH, Namespaces({**table.by_path, path: changed}, table.dropping).encode())

@@ -14,8 +14,8 @@ from uuid import UUID
 
 import msgspec
 
-from holdfast.core.mounts.router import SystemMount
-from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import check_table_size, find_mount_table
 from holdfast.core.namespaces import api_lock
 from holdfast.core.namespaces.defaults import initialize_namespace
@@ -31,7 +31,7 @@ from holdfast.core.namespaces.table import (
     stored_namespaces,
 )
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.fields import Boolean, Field, Json, Object
+from holdfast.core.plugin.fields import Boolean, Field, Json, Object, Text
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unimplemented
@@ -76,6 +76,14 @@ _CREATE: Mapping[str, Field] = {
     "pgp_keys": Json("OpenBao's PGP keys for encrypting key shares. Rejected, because a namespace has no seal."),
 }
 
+_IMPORT: Mapping[str, Field] = {
+    **_METADATA,
+    "id": Text(
+        "ID of the namespace, in which its tokens end.", required=True, pattern="[0-9A-Za-z]{5,32}", rule="an ID"
+    ),
+    "unlock_key": Text("Lock the namespace with this key. Without a key, the namespace is unlocked.", secret=True),
+}
+
 _SEAL_ACTIONS = ("seal", "unseal", "seal-status", "delete-sealed")
 """The last path segments of OpenBao's operations on sealable namespaces."""
 
@@ -84,7 +92,12 @@ _NO_SEAL = "a namespace has no seal of its own in Holdfast: to block its request
 
 def namespace_mounts() -> Sequence[SystemMount]:
     """Return the system mounts for managing namespaces."""
-    return [SystemMount("sys/namespaces/", NamespacesEngine(), lambda scope: scope.shared("namespace"))]
+    spec = OperationSpec(_import, "Import a namespace.", _IMPORT, imports=True)
+    importing = Paths("import-namespace", spec.help, (PathSpec("{path...}", {Operation.UPDATE: spec}, tree=True),))
+    return [
+        SystemMount("sys/namespaces/", NamespacesEngine(), lambda scope: scope.shared("namespace")),
+        SystemMount("sys/import/namespace/", importing, ROOT.shared("namespace")),
+    ]
 
 
 class NamespacesEngine:
@@ -183,15 +196,31 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     for name in ("seal", "pgp_keys"):
         if ctx.data[name]:
             raise InvalidArgument(_NO_SEAL, field=name)
+    table = await _add(ctx, txn, table, path, _new_id(table.paths_by_id, ctx.random_bytes))
+    return Response(data=await _to_response(txn, table, path))
+
+
+async def _import(ctx: HandlerContext, tree: StorageView) -> Response:
+    """Create a namespace with the ID that it had in Vault, unless it exists, and then lock or unlock it."""
+    txn = _transaction(tree)
+    table, path, namespace_id = await stored_namespaces(txn), f"{ctx.fields['path']}/", ctx.data["id"]
+    if path not in table.by_path and namespace_id not in table.paths_by_id:
+        table = await _add(ctx, txn, table, path, namespace_id)
+    if table.paths_by_id.get(namespace_id) != path:
+        raise AlreadyExists("another namespace has this path or this ID")
+    key = ctx.data["unlock_key"]
+    api_lock.store_lock(txn, table, path, api_lock.hash_key(key) if key else None)
+    return Response()
+
+
+async def _add(ctx: HandlerContext, txn: Transaction, table: Namespaces, path: str, namespace_id: str) -> Namespaces:
+    """Store a new namespace, and return the table that includes it."""
     parent = await _parent_for(txn, table, path)
     if len(table.by_path) >= NAMESPACES_MAX:
         raise FailedPrecondition(f"the limit of {NAMESPACES_MAX} namespaces is reached: delete one first")
     if len(table.by_path) >= NAMESPACES_MAX_AT_LEVEL_1:
         (await txn.feature_level()).require(FeatureLevel.V0_3, f"having over {NAMESPACES_MAX_AT_LEVEL_1} namespaces")
-    created = Namespace(
-        id=_new_id(table.paths_by_id, ctx.random_bytes),
-        uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
-    )
+    created = Namespace(id=namespace_id, uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)))
     about = NamespaceMetadata(
         created=rfc3339(ctx.now), custom_metadata=_merge_metadata({}, ctx.data["custom_metadata"] or {})
     )
@@ -201,7 +230,7 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     txn.put(TABLE_PATH, record)
     txn.put(metadata_path(path, parent), about.encode())
     initialize_namespace(txn, Scope(created.id, created.uuid, path), {}, ctx.random_bytes)
-    return Response(data=await _to_response(txn, table, path))
+    return table
 
 
 def _reject_seal_action(ctx: HandlerContext) -> None:

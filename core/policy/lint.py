@@ -16,7 +16,13 @@ from holdfast.storage.paths import check_name
 def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Iterator[str]:
     """Yield a message for each rule that matches no request. accessors: those of the namespace's mounts."""
     for rule in rules:
-        if not _is_possible_path(rule.pattern if rule.template is None else rule.template.shape):
+        shape = rule.pattern if rule.template is None else rule.template.shape
+        if "*" in shape[:-1]:  # Vault accepts this, and matches a literal asterisk
+            yield (
+                f'line {rule.line}: "*" is a wildcard only as the last character of the path: use "+" to match one'
+                " whole segment"
+            )
+        elif not _is_possible_path(shape):
             yield (
                 f'line {rule.line}: the path can never match, because it has an empty or overlong segment, ".", ".."'
                 " or a control character"

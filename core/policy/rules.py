@@ -90,6 +90,11 @@ def _rules(text: str) -> list[Rule]:
     return rules
 
 
+def patterns_of(item: Item) -> list[str]:
+    """Return the patterns of a `path` block without validating its rules. Raises HclError."""
+    return [pattern for pattern, _, _ in _paths(item)]
+
+
 def _paths(item: Item) -> list[tuple[str, int, Body]]:
     """Parse `path "x" {...}`, or the JSON forms `"path": {"x": {...}, ...}` and `"path": [{"x": {...}}, ...]`."""
     if item.labels:
@@ -194,8 +199,6 @@ def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
     except ValueError as error:
         refuse(at, str(error))
     shape = pattern if template is None else template.shape
-    if "*" in shape[:-1]:
-        refuse(at, '"*" is allowed only as the last character of the path: use "+" to match one whole segment')
     if shape.endswith("+*"):
         refuse(at, 'the path ends in "+*": end it in "+" or "+/*"')
     return pattern, template

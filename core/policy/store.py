@@ -61,6 +61,19 @@ path "sys/wrapping/unwrap" {
 }
 """
 
+BLOCKING_TEXT = """\
+# The import could not translate this policy, which may have denied access.
+# A token that has it is denied every request, whatever its other policies allow, until this text is replaced.
+path "*" {
+  capabilities = ["deny"]
+}
+"""
+"""The one policy document that overrides more specific rules of other policies (see `imported.py`)."""
+
+
+class _Blocking(Acl):
+    """The compiled form of BLOCKING_TEXT."""
+
 
 class _Stored(msgspec.Struct, frozen=True, kw_only=True):
     format: int
@@ -131,7 +144,7 @@ class StoredPolicies:
                 acls.append(await part.cached(("policy", scope.uuid, name), load, expansion=_EXPANSION))
                 if len(acls) % _POLICIES_PER_ITERATION_MAX == 0:
                     await asyncio.sleep(0)
-            return Acl.union(acls)
+            return Acl.union([acl for acl in acls if isinstance(acl, _Blocking)] or acls)
 
         return txn.cached(("policies", scope.uuid, names), combine)
 
@@ -182,7 +195,7 @@ class StoredPolicies:
 
 def _compile(name: str, text: str) -> Acl:
     try:
-        return Acl({name: read(text)})
+        return (_Blocking if text == BLOCKING_TEXT else Acl)({name: read(text)})
     except InvalidArgument:
         raise Corruption("a stored policy cannot be parsed: restore this node from its peers") from None
 

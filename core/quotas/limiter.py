@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
@@ -105,6 +106,8 @@ class RateLimiter:
             buckets.append(((scope.id, name, client), Limit(limit.rate, limit.interval_s, limit.block_interval_s)))
             names.append((name, scope, limit, rules.config))
         if not buckets or (refusal := await self.take(buckets)) is None:
+            return None
+        if (await import_state(txn)).phase is Phase.IMPORTING:  # imported quotas must not throttle the import itself
             return None
         name, scope, limit, config = names[refusal.place]
         if self._on_refused is not None:

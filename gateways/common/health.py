@@ -13,6 +13,7 @@ HEALTH_STATUS = {
     "uninitialized": 501,
     "sealed": 503,
     "no_leader": 503,
+    "importing": 503,
 }
 """Vault's HTTP status for each state."""
 
@@ -30,10 +31,13 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     performance_mode: str = "disabled"
 
 
-def state_of(consensus: Consensus, *, initialized: bool, sealed: bool, secondary: bool = False) -> str:
+def state_of(
+    consensus: Consensus, *, initialized: bool, sealed: bool, secondary: bool = False, importing: bool = False
+) -> str:
     """Return the node's health state: `active` for the leader, `standby` for a follower.
 
     secondary: whether the cluster is a DR secondary, which serves no requests.
+    importing: whether the import of a Vault snapshot is incomplete.
     """
     if not initialized:
         return "uninitialized"
@@ -43,4 +47,6 @@ def state_of(consensus: Consensus, *, initialized: bool, sealed: bool, secondary
         return "no_leader"
     if secondary:
         return "dr_secondary"
+    if importing:
+        return "importing"
     return "active" if consensus.leads() else "standby"

@@ -107,6 +107,7 @@ class SealStatusResponse(_message.Message):
     QUORUM_CONTACT_AGE_MS_FIELD_NUMBER: _builtins.int
     SEAL_PROVIDERS_FIELD_NUMBER: _builtins.int
     NEXT_STEP_FIELD_NUMBER: _builtins.int
+    IMPORT_STATE_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     """"shamir"."""
     initialized: _builtins.bool
@@ -131,6 +132,8 @@ class SealStatusResponse(_message.Message):
     """Milliseconds since this node last confirmed contact with a quorum, or since it started if it never has."""
     next_step: _builtins.str
     """A sentence that tells the operator what to do next; empty if no action is needed."""
+    import_state: _builtins.str
+    """"importing", "inactive" or "active" if the cluster imported a Vault snapshot; otherwise, or while sealed, empty."""
     @_builtins.property
     def last_seal_time(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -158,10 +161,11 @@ class SealStatusResponse(_message.Message):
         quorum_contact_age_ms: _builtins.int = ...,
         seal_providers: _abc.Iterable[_seal_provider_pb2.SealProviderHealth] | None = ...,
         next_step: _builtins.str = ...,
+        import_state: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last_seal_time", b"last_seal_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -322,6 +326,8 @@ class HealthResponse(_message.Message):
         """Unsealed, but no leader is known."""
         STATE_DR_SECONDARY: HealthResponse._State.ValueType  # 6
         """Unsealed, but in a DR secondary cluster, which serves no requests until it is promoted."""
+        STATE_IMPORTING: HealthResponse._State.ValueType  # 7
+        """Unsealed, but the import of a Vault snapshot is incomplete, so no requests are served."""
 
     class State(_State, metaclass=_StateEnumTypeWrapper): ...
     STATE_UNSPECIFIED: HealthResponse.State.ValueType  # 0
@@ -333,6 +339,8 @@ class HealthResponse(_message.Message):
     """Unsealed, but no leader is known."""
     STATE_DR_SECONDARY: HealthResponse.State.ValueType  # 6
     """Unsealed, but in a DR secondary cluster, which serves no requests until it is promoted."""
+    STATE_IMPORTING: HealthResponse.State.ValueType  # 7
+    """Unsealed, but the import of a Vault snapshot is incomplete, so no requests are served."""
 
     STATE_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int

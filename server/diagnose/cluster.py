@@ -65,6 +65,19 @@ def judge_clock(node_id: str, response: NodeStatus) -> Finding:
     return passed(f"clock.{node_id}", detail)
 
 
+def check_import(context: Context) -> Iterator[Finding]:
+    """Check the import of a Vault snapshot. Yields nothing if the cluster never imported one."""
+    state = context.own_status.import_state if context.running else ""
+    if state == "importing":
+        remedy = "wait for `holdfast migrate vault-snapshot`, or run it again with the same file"
+        yield failed("import", "the import of a Vault snapshot is incomplete, so no requests are served", remedy)
+    elif state == "inactive":
+        detail = "the imported cluster is not activated, so it issues, rotates and revokes no external credentials"
+        yield warned("import", detail, "stop Vault, then run `holdfast migrate activate`")
+    elif state:
+        yield passed("import", "the cluster was imported from a Vault snapshot, and is activated")
+
+
 def check_replication(context: Context) -> Iterator[Finding]:
     """Check replication. Yields nothing if replication is disabled or the node does not respond."""
     if context.running:

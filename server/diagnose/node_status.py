@@ -26,6 +26,7 @@ class NodeStatus:
     uncertainty_s: the error bound of `clock_ahead_s`, half the round-trip time.
     providers: the unhealthy auto-unseal providers, with the reasons.
     replication: the response of `sys/replication/status`; empty without a leader.
+    import_state: the phase of a snapshot import; empty if the cluster never imported one.
     """
 
     problem: str = ""
@@ -37,6 +38,7 @@ class NodeStatus:
     uncertainty_s: float = 0.0
     providers: tuple[str, ...] = ()
     replication: Mapping[str, Any] = field(default_factory=dict)
+    import_state: str = ""
 
 
 def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
@@ -66,6 +68,7 @@ def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeo
         clock_ahead_s=health.server_time.ToMicroseconds() / 1e6 - before_s - half_s,
         uncertainty_s=half_s,
         replication=replication,
+        import_state=seal.import_state,
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
     )
 

@@ -17,12 +17,14 @@ from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Integer, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.health import HealthReport
 from holdfast.proto.errors import InvalidArgument
+from holdfast.server.import_status import advise
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.providers import provider_health
 from holdfast.server.sys.token_ceremony import SHARE
@@ -118,6 +120,7 @@ class SealPaths:
     seal_providers: returns the status of the auto-unseal providers on this node.
     on_quorum_return: the value of `seal.on_quorum_return`.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
+    import_phase: returns the cluster's import phase; None while it cannot be read.
     found_cluster: called before initializing a node that has no cluster.
     join_problem: returns why the node has not joined a cluster automatically; may be empty.
     seconds_until_seal: returns how long the node stays unsealed without further quorum contact; None for no limit.
@@ -135,6 +138,7 @@ class SealPaths:
         bootstrap: Callable[[Transaction], Awaitable[str]],
         health: Callable[[], HealthReport],
         reminder: Callable[[], str],
+        import_phase: Callable[[], Phase | None] = lambda: None,
         found_cluster: Callable[[], Awaitable[None]] | None = None,
         join_problem: Callable[[], str] = str,
         seconds_until_seal: Callable[[], float | None] = lambda: None,
@@ -149,6 +153,7 @@ class SealPaths:
         self._bootstrap = bootstrap
         self._health = health
         self._reminder = reminder
+        self._import_phase = import_phase
         self._found_cluster = found_cluster
         self._join_problem = join_problem
         self._seconds_until_seal = seconds_until_seal
@@ -245,7 +250,7 @@ class SealPaths:
         )
 
     def _status_fields(self) -> dict[str, Any]:
-        status, part = self._seal.status(), self._part()
+        status, part, phase = self._seal.status(), self._part(), self._import_phase() or Phase.NONE
         providers = self._seal_providers()
         working = (Health.HEALTHY, Health.UNCHECKED)
         unhealthy = [
@@ -287,7 +292,8 @@ class SealPaths:
                 for peer in self._consensus.status().peers
             ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": step or self._reminder(),
+            "next_step": step or advise(phase) or self._reminder(),
+            **({} if phase is Phase.NONE else {"import_state": phase.value}),
         }
 
     def _part(self) -> str:

@@ -134,13 +134,15 @@ class MetricsServer:
         """Vault's health codes, each overridable by a query parameter, as in /healthz?standbycode=200."""
         report = self._health()
         status = HEALTH_STATUS[report.state]
+        # Liveness probes set noleadercode, and must not restart a node during an import.
+        current = "no_leader" if report.state == "importing" else report.state
         for name, state in _OVERRIDES.items():
             code = query.get(name, "")
             if not code:
                 continue
             if not _STATUS.fullmatch(code):
                 return _HttpResponse(HTTPStatus.BAD_REQUEST, f"{name} must be a status from 200 to 599\n".encode())
-            if report.state == state:
+            if current == state:
                 status = int(code)
         return _HttpResponse(status, msgspec.json.encode(report) + b"\n", _JSON)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.client.migration.snapshot.layout import Mount, Table
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
-from holdfast.client.migration.snapshot.translators import internals, mounts
+from holdfast.client.migration.snapshot.translators import audit, cors, internals, mounts, namespaces, policies, quotas
 
 ENGINES: dict[str, Translator] = {
     "kv": lambda _: (),
@@ -47,8 +47,14 @@ def _translate_contents(scope: Scope, table: Table, translators: Mapping[str, Tr
 
 STAGES: tuple[Translator, ...] = (
     internals.translate,
+    namespaces.translate,
+    audit.translate,
+    quotas.translate,
     translate_mount_tables,
+    policies.translate,
+    cors.translate,
     translate_engines,
     translate_auth_methods,
+    namespaces.translate_locks,
 )
 """Each stage runs for every namespace, parents first, and completes before the next stage starts."""

@@ -136,11 +136,24 @@ class _Sender:
                         Severity.NOTE, step.kind, step.path if step.batch_field else step.names[0], warning
                     )
                 continue
+            if step.required:
+                raise _stop(step, error)
             severity = Severity.WITHHELD if step.restriction else Severity.LEFT_OUT
             self._report.add(severity, step.kind, step.names[0], f"the cluster rejected it: {error.message}")
             for fallback in step.fallback:
-                self._send(fallback)
+                try:
+                    self._send(fallback)
+                except _REJECTIONS as second:
+                    raise _stop(step, second) from None
         self._progress(self._report.imported.total())
+
+
+def _stop(step: Step, error: errors.HoldfastError) -> SnapshotError:
+    subject = f"{step.kind} {step.names[0]}".strip()
+    return SnapshotError(
+        f"cannot import the {subject}: {error.message}. Continuing would lose a restriction, so the import is"
+        " incomplete and the cluster serves no requests."
+    )
 
 
 def _report_unclaimed(root: Scope) -> None:

@@ -41,6 +41,7 @@ class Step:
     concurrent: the step may overlap with adjacent concurrent steps of the same kind.
     restriction: the step restricts access, so its rejection is reported as a withheld restriction.
     fallback: the steps to send if this step is rejected. If one of them is rejected too, the import stops.
+    required: nothing can be disabled in place of this step, so its rejection stops the import.
     counted: the step adds to the number of imported objects. False for a further step on the same object.
     """
 
@@ -53,6 +54,7 @@ class Step:
     concurrent: bool = False
     restriction: bool = False
     fallback: Sequence[Step] = ()
+    required: bool = False
     counted: bool = True
 
 

@@ -9,11 +9,21 @@ import pytest
 from support.core_node import CoreNode, Recording, settled
 from support.lease_rig import LeaseRig
 
+from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Act, Consistency
-from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated, Unavailable
+from holdfast.proto.errors import (
+    AlreadyExists,
+    FailedPrecondition,
+    NamespaceLocked,
+    Overloaded,
+    PermissionDenied,
+    Unauthenticated,
+    Unavailable,
+)
 
 DIGEST = {"digest": "a" * 64}
 EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
@@ -219,3 +229,91 @@ async def test_external_leases_are_revoked_only_after_activation() -> None:
     await rig.ask("update", "sys/import/activate")
     await rig.keep()
     assert (await rig.live(), dict(rig.observer.revocations)) == (set(), {"revoked": 2})
+
+
+MOUNT = {"type": "userpass", "uuid": "0a1b2c3d-0000-0000-0000-000000000001", "accessor": "auth_userpass_99887766"}
+
+
+async def test_a_mount_keeps_its_uuid_and_accessor_in_a_namespace_that_keeps_its_id() -> None:
+    node = await importing()
+    for _ in range(2):
+        await node.ask("update", "sys/import/namespace/team", {"id": "Ab12Cd"})
+        await node.ask("update", "team/sys/import/mount/auth/people", {**MOUNT, "config": {"max_lease_ttl": 600}})
+    await node.ask("update", "team/sys/auth/people/tune", {"description": "tuned later"})
+    assert (await node.ask("read", "team/sys/auth"))["people/"].items() >= MOUNT.items()
+    assert (await node.token_by("team/auth/token/create", {"policies": ["default"]})).endswith(".Ab12Cd")
+    with pytest.raises(AlreadyExists):
+        await node.ask("update", "sys/import/namespace/other", {"id": "Ab12Cd"})
+    with pytest.raises(AlreadyExists):
+        await node.ask("update", "team/sys/import/mount/auth/other", {**MOUNT, "uuid": MOUNT["uuid"][:-1] + "2"})
+
+
+async def test_a_locked_namespace_opens_with_its_old_key() -> None:
+    node = await importing()
+    await node.ask("update", "sys/import/namespace/team", {"id": "Ab12Cd", "unlock_key": "old key"})
+    with pytest.raises(NamespaceLocked):
+        await node.ask("read", "team/sys/mounts")
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", "sys/namespaces/api-lock/unlock/team", {"unlock_key": "another key"})
+    await node.ask("update", "sys/namespaces/api-lock/unlock/team", {"unlock_key": "old key"})
+
+
+async def test_a_mount_is_not_imported_into_storage_that_awaits_deletion() -> None:
+    node = await importing()
+    await node.ask("update", "sys/import/mount/auth/people", MOUNT)
+    await node.ask("delete", "sys/auth/people")
+    with pytest.raises(FailedPrecondition, match="disabled during this import"):
+        await node.ask("update", "sys/import/mount/auth/people", MOUNT)
+
+
+async def capabilities(node: CoreNode, policies: list[str], *paths: str) -> list[list[str]]:
+    token = await node.token_by("auth/token/create", {"policies": policies, "no_default_policy": True})
+    result = await node.ask("update", "sys/capabilities", {"token": token, "paths": list(paths)})
+    return [result[path] for path in paths]
+
+
+@pytest.mark.parametrize(
+    ("policy", "readable"),
+    [
+        ('path "kv/a" { capabilities = ["read"] }\npath "kv/b" { capabilities = ["read"] limit = 5 }', ["a", "c"]),
+        ('path "kv/b" { }\n# a comment\npath "kv/a" { policy = "read" capabilities = ["list"] }', ["c"]),
+        ('{"path": {"kv/b": {"capabilities": ["read", "scan"]}}}', ["a", "c"]),
+        ('path "kv/{{identity.unknown}}" { capabilities = ["deny"] }', []),
+        ('path "kv/b" { capabilities = ["deny"]', []),
+        ('future = true\npath "kv/a" { capabilities = ["read"] }', []),
+        ('path "kv/b" { capabilities = ["deny"] }\n' + "#" * 300_000, []),
+    ],
+    ids=["unknown key", "two rules", "JSON", "unknown template", "syntax", "unknown block", "too long"],
+)
+async def test_a_policy_that_cannot_be_enforced_denies_what_it_may_have_restricted(
+    policy: str, readable: list[str]
+) -> None:
+    node = await importing()
+    reader = 'path "kv/*" { capabilities = ["read"] }\npath "kv/c" { capabilities = ["read"] }'
+    await node.ask("update", "sys/import/policy", {"name": "reader", "policy": reader})
+    with pytest.raises(FailedPrecondition, match="until you rewrite the policy"):
+        await node.ask("update", "sys/import/policy", {"name": "odd", "policy": policy})
+    await node.ask("update", "sys/import/policy", {"name": "odd", "block": True})  # the importer's fallback
+    expected = [["read"] if name in readable else ["deny"] for name in "abc"]
+    assert await capabilities(node, ["odd", "reader"], "kv/a", "kv/b", "kv/c") == expected
+    await node.ask("update", "sys/policies/acl/odd", {"policy": "# rewritten"})
+    assert await capabilities(node, ["odd", "reader"], "kv/c") == [["read"]]
+
+
+async def test_an_asterisk_inside_an_imported_path_is_literal_as_in_vault() -> None:
+    node = await importing()
+    await node.ask("update", "sys/import/policy", {"name": "old", "policy": 'path "kv/*/a" { policy = "deny" }'})
+    assert [found == ["deny"] for found in await capabilities(node, ["all", "old"], "kv/*/a", "kv/x/a")] == [
+        True,
+        False,
+    ]
+
+
+async def test_imported_rate_limits_apply_only_after_the_import() -> None:
+    node = await importing(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: 0.0)))
+    await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
+    for _ in range(3):
+        await node.ask("update", "kv/a", {"password": "x"})
+    await node.ask("update", "sys/import/finish", DIGEST)
+    with pytest.raises(Overloaded):
+        await node.ask("read", "kv/a")

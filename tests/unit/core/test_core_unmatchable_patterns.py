@@ -22,6 +22,8 @@ POLICY = 'path "cubbyhole/*" { capabilities = ["list"] }\npath "%s" { capabiliti
         "//secret/*",
         "secret/data/../admin",
         "secret/./*",
+        "secret/*/password",
+        "{{identity.entity.id}}*/b",
         r"secret/data/a\tb",
         "secret/data/{{identity.entity.id}}//*",
         "secret/data/{{identity.entity.aliases.userpass.name}}",
@@ -31,7 +33,7 @@ POLICY = 'path "cubbyhole/*" { capabilities = ["list"] }\npath "%s" { capabiliti
 async def test_a_rule_that_can_never_match_is_rejected_but_still_loads(path: str) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass")
-    with pytest.raises(InvalidArgument, match=r"line 2: .* can never match"):
+    with pytest.raises(InvalidArgument, match=r"line 2: .* (can never match|only as the last character)"):
         await node.ask("update", "sys/policies/acl/old", {"policy": POLICY % (path, "read")})
     await store(node, f"{policy_prefix(ROOT)}/old", encode_policy(POLICY % (path, "read")))
     token = await node.token_by("auth/token/create", {"policies": "old", "no_default_policy": True})

@@ -1,0 +1,56 @@
+"""Imports the audit devices, the salt of their hashes, and the audited request headers.
+
+This runs first, so that the rest of the import is audited.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from holdfast.client.migration.snapshot.layout import Mount
+from holdfast.client.migration.snapshot.scope import Scope, Step
+
+_KIND = "audit device"
+_HEADERS = "sys/audited-headers-config/audited-headers"
+
+_FIXED_OPTIONS = {
+    "format": ("json", "the log is written as JSON"),
+    "prefix": ("", "lines have no prefix"),
+    "log_raw": ("false", "values are always hashed"),
+    "hmac_accessor": ("true", "accessors are always hashed"),
+    "elide_list_responses": ("false", "a list is logged in full, or as one hash if it is very long"),
+    "filter": ("", "every request is logged"),
+    "fallback": ("false", "every request is logged"),
+}
+"""The options that Holdfast lacks, with the value that requests nothing and with what Holdfast does instead."""
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the steps for the audit devices. The import stops unless the cluster then has at least one device."""
+    devices = scope.namespace.find_mounts("audit")
+    salted = [device for device in devices if "salt" in device.records]
+    for device in salted:
+        salt = device.records.read("salt").decode()
+        if device is salted[0]:
+            yield scope.step("audit salt", device.path, "sys/import/audit/salt", {"salt": salt}, counted=False)
+        else:
+            scope.note(_KIND, device.path, f"its hashes change, because all devices use the salt of {salted[0].path}")
+    for device in devices:
+        path = f"sys/import/audit/device/{device.path.removesuffix('/').replace('/', '-')}"
+        data = {"type": device.type, "description": device.entry.get("description") or ""}
+        yield scope.step(_KIND, device.path, path, {**data, "options": _to_options(scope, device)}, restriction=True)
+    if devices:
+        yield scope.step("audit devices", "", "sys/import/audit/check", required=True, counted=False)
+    for name, settings in (scope.records.optional_json(_HEADERS) or {}).items():
+        path, hashing = f"sys/config/auditing/request-headers/{name}", {"hmac": bool(settings.get("hmac"))}
+        yield scope.step("audited header", name, path, hashing, restriction=True)
+
+
+def _to_options(scope: Scope, device: Mount) -> dict[str, str]:
+    options = {name: value for name, value in device.options.items() if name != "skip_test"}
+    for name, (neutral, behavior) in _FIXED_OPTIONS.items():
+        if options.pop(name, neutral).lower() != neutral:
+            scope.note(_KIND, device.path, f"the option {name} is not imported: {behavior}")
+    if device.type == "syslog":
+        options.setdefault("tag", "vault")  # existing syslog rules select by Vault's default tag
+    return options

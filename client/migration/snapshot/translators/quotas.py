@@ -1,0 +1,97 @@
+"""Imports rate limit quotas and lease count quotas.
+
+This runs before the mounts are created, so that a mount whose quota cannot be imported is withheld. The cluster does
+not apply rate limits until the import is complete.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.layout import Mount
+from holdfast.client.migration.snapshot.scope import Scope, Step
+
+_ROLE_NOT_IN_REQUEST = ("approle", "cert")
+"""The auth methods whose logins do not name their role, so that Holdfast cannot apply a quota to one role."""
+
+Quota = dict[str, Any]
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the steps for the quotas. Vault and OpenBao store those of all namespaces in the root namespace."""
+    records = scope.records.under("sys/quotas/")
+    records.ignore("default_rate_limit_exempt_paths_toggle")
+    if (stored := records.optional_json("config")) is not None:
+        config = Fields(stored).copy("enable_rate_limit_audit_logging", "enable_rate_limit_response_headers")
+        exempt = [*config.take("rate_limit_exempt_paths", ()), *config.take("absolute_rate_limit_exempt_paths", ())]
+        with scope.translating("quota configuration", ""):
+            data = {**config.finish(), "rate_limit_exempt_paths": [path.lstrip("/") for path in exempt]}
+            yield scope.step("quota configuration", "", "sys/quotas/config", data, counted=False)
+    for quota_type in ("rate-limit", "lease-count"):
+        kind = f"{quota_type} quota"
+        stored_quotas = {name: records.json(f"{quota_type}/{name}") for name in records.names(f"{quota_type}/")}
+        quotas = {}
+        for name, stored in stored_quotas.items():
+            with scope.translating(kind, name, restriction=True):
+                quotas[name] = _to_parameters(stored)
+        if quota_type == "rate-limit":
+            quotas = _widen_role_quotas(scope, kind, quotas, stored_quotas)
+        for name, quota in quotas.items():
+            yield scope.step(kind, name, f"sys/quotas/{quota_type}/{name}", quota, restriction=True)
+        for name, stored in stored_quotas.items():
+            if scope.has_failed(kind, name):
+                _withhold_mount(scope, name, stored)
+
+
+def _to_parameters(stored: Mapping[str, Any]) -> Quota:
+    fields = Fields(stored).copy("rate", "max_leases").copy_if_set("role", "group_by")
+    fields.seconds("interval", "block_interval").ignore("id", "type", "name", "inheritable", "counter")
+    path = _namespace_path(stored) + fields.take("mount_path", "") + fields.take("path_suffix", "")
+    return {**fields.ignore("namespace_path").finish(), "path": path}
+
+
+def _widen_role_quotas(
+    scope: Scope, kind: str, quotas: Mapping[str, Quota], stored_quotas: Mapping[str, Any]
+) -> dict[str, Quota]:
+    """Replace the role quotas that Holdfast cannot match with one quota on all logins of their mount.
+
+    That quota has the lowest rate of all quotas that applied to any of those logins, so no client gets a higher limit.
+    """
+    widened = dict(quotas)
+    for name, quota in quotas.items():
+        _, mount = _find_mount(scope, stored_quotas[name])
+        if not quota.get("role") or mount is None or mount.type not in _ROLE_NOT_IN_REQUEST:
+            continue
+        login = f"{quota['path']}login"
+        covering = [other for other in quotas.values() if login.startswith(other["path"].removesuffix("*"))]
+        strictest = min(covering, key=lambda other: float(other["rate"]) / (other.get("interval") or 1))
+        del widened[name]
+        holder = next((other for other in widened if widened[other]["path"] == login), name)
+        widened[holder] = {**strictest, "path": login, "role": ""}
+        scope.note(kind, name, f"Holdfast cannot limit one {mount.type} role, so {holder} limits all logins at {login}")
+    return widened
+
+
+def _withhold_mount(scope: Scope, name: str, stored: Mapping[str, Any]) -> None:
+    """Withhold the mount that a failed quota limits. Raises Unsupported if the quota covers more than such a mount."""
+    owner, mount = _find_mount(scope, stored)
+    if mount is None or mount.type in ("system", "token", "identity", "cubbyhole"):
+        raise Unsupported(f"Holdfast cannot enforce the quota {name}: change or delete it in Vault")
+    owner.withhold("mount", mount.api_path, f"its quota {name} cannot be imported")
+
+
+def _find_mount(scope: Scope, stored: Mapping[str, Any]) -> tuple[Scope, Mount | None]:
+    """Return the scope of a quota's namespace, and the mount that the quota limits, if any."""
+    for namespace in scope.namespaces:
+        for mount in namespace.mounts if namespace.path == _namespace_path(stored) else ():
+            if mount.api_path == stored.get("mount_path"):
+                return scope.for_namespace(namespace), mount
+    return scope, None
+
+
+def _namespace_path(stored: Mapping[str, Any]) -> str:
+    path: str = stored.get("namespace_path") or ""
+    return "" if path == "root" else path

@@ -1,0 +1,66 @@
+"""Reports the cluster's import phase in health checks, `holdfast status`, `diagnose` and metrics.
+
+These reports come from this node's applied state. Requests are admitted by the state that their transaction reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from holdfast.core.imports.state import STATE_PATH, Phase, decode_state
+from holdfast.proto.errors import HoldfastError
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Record
+
+_ADVICE = {
+    Phase.IMPORTING: (
+        "The import of a Vault snapshot is incomplete, so this cluster serves no requests. If the import was"
+        " interrupted, run `holdfast migrate vault-snapshot` again with the same file."
+    ),
+    Phase.INACTIVE: (
+        "This cluster was imported from a Vault snapshot and is not activated: it does not issue, rotate or revoke"
+        " credentials in external systems. Stop Vault, then run `holdfast migrate activate`."
+    ),
+}
+
+
+class ImportStatus(Collector):
+    """Reads the import phase without waiting.
+
+    read: returns a record of this node's applied state.
+    barrier: returns the unsealed barrier; raises Uninitialized or Sealed.
+    """
+
+    def __init__(self, read: Callable[[bytes], Record | None], barrier: Callable[[], Barrier]) -> None:
+        self._read = read
+        self._barrier = barrier
+
+    def get_phase(self) -> Phase | None:
+        """Return the phase, or None if this node cannot read it, for example because it is sealed."""
+        try:
+            barrier = self._barrier()
+            key = barrier.physical(STATE_PATH)
+            record = self._read(key)
+            return decode_state(None if record is None else barrier.decrypt(key, record.value)).phase
+        except HoldfastError:
+            return None
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the gauge of the import phase. It has no samples while the node is sealed."""
+        gauge = GaugeMetricFamily(
+            "holdfast_import_state",
+            "1 for the cluster's state in importing a Vault snapshot: none, importing, inactive or active.",
+            labels=["state"],
+        )
+        if (current := self.get_phase()) is not None:
+            for phase in Phase:
+                gauge.add_metric([phase.value], float(phase is current))
+        yield gauge
+
+
+def advise(phase: Phase) -> str:
+    """Return what the operator must do next in a phase; "" if nothing."""
+    return _ADVICE.get(phase, "")

@@ -1,0 +1,108 @@
+"""Mounts and their tuning, policies, password policies, quotas, audit devices and CORS."""
+
+import json
+from contextlib import ExitStack
+from typing import Any
+
+from support.vault_snapshots import Api, RaftVault
+
+PASSWORD_POLICY = 'length = 12\nrule "charset" { charset = "xyz" }'
+
+POLICIES = {
+    "system-reader": 'path "system-kv/*" { capabilities = ["read"] }',
+    # Vault accepts both of these rules, and Holdfast's public API rejects them.
+    "system-legacy": 'path "system-kv/*/key" { capabilities = ["deny"] }\n'
+    'path "system-kv/{{identity.entity.aliases.auth_ldap_00000000.name}}" { capabilities = ["read"] }',
+    "system-odd": 'path "system-kv/own" { capabilities = ["update"] }\npath "system-kv/hidden" { }',
+}
+
+
+def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
+    tuning = {"default_lease_ttl": "1h", "max_lease_ttl": "2h", "listing_visibility": "unauth"}
+    config = {**tuning, "audit_non_hmac_request_keys": ["visible"]}
+    vault.write("sys/mounts/system-kv", type="kv", local=True, description="tuned", config=config)
+    vault.write("sys/mounts/system-consul", type="consul")
+    vault.write("sys/auth/system-users", type="userpass", config={**tuning, "token_type": "batch"})
+    lockout = {"lockout_threshold": "3", "lockout_duration": "20m", "lockout_counter_reset": "5m"}
+    vault.write("sys/auth/system-users/tune", user_lockout_config=lockout)
+    vault.write("sys/auth/system-approle", type="approle")
+    vault.write("auth/system-approle/role/slow")
+    vault.write("sys/auth/token/tune", max_lease_ttl="700h")
+    default = vault.read("sys/policies/acl/default")["policy"] + '\npath "system-kv/no" { capabilities = ["deny"] }'
+    for name, policy in {**POLICIES, "default": default}.items():
+        vault.write(f"sys/policies/acl/{name}", policy=policy)
+    vault.write("sys/policies/password/system", policy=PASSWORD_POLICY)
+    vault.write("sys/quotas/config", enable_rate_limit_response_headers=True)
+    vault.write("sys/quotas/rate-limit/system-path", path="system-kv/slow", rate=2, interval="1h", block_interval="1m")
+    vault.write("sys/quotas/rate-limit/system-role", path="auth/system-approle", role="slow", rate=7)
+    vault.write("sys/quotas/rate-limit/system-mount", path="auth/system-approle", rate=5)
+    log = vault.directory / "audit.log"
+    vault.write("sys/audit/system", type="file", options={"file_path": str(log), "hmac_accessor": "false"})
+    vault.write("sys/config/auditing/request-headers/X-Trace", hmac=True)
+    vault.write("sys/config/cors", allowed_origins=["https://app.example"], allowed_headers=["X-App"])
+    return {"log": log}
+
+
+def capabilities(cluster: Api, policies: list[str], path: str) -> Any:
+    token = cluster.write("auth/token/create", policies=policies)["auth"]["client_token"]
+    result = cluster.write("sys/capabilities", token=token, paths=[path])["data"][path]
+    cluster.write("auth/token/revoke", token=token)
+    return result
+
+
+class TestSystem:
+    def test_mounts_keep_their_ids_and_tuning(self, cluster: Api, vault: RaftVault) -> None:
+        for table, path in (("mounts", "system-kv/"),):
+            before, after = (api.read(f"sys/{table}")[path] for api in (vault, cluster))
+            for name in ("type", "uuid", "accessor", "description", "local"):
+                assert after[name] == before[name]
+            before, after = (api.read(f"sys/{table}/{path}tune") for api in (vault, cluster))
+            assert after.items() >= {name: value for name, value in before.items() if name != "options"}.items()
+        assert cluster.read("sys/auth")["token/"]["accessor"] == vault.read("sys/auth")["token/"]["accessor"]
+        assert cluster.read("sys/auth/token/tune")["max_lease_ttl"] == 700 * 3600
+
+    def test_an_unsupported_mount_is_reported(self, imported: Any) -> None:
+        assert [finding["severity"] for finding in imported.findings("system-consul/")] == ["left_out"]
+
+    def test_policies_keep_their_text(self, cluster: Api, vault: RaftVault) -> None:
+        for name in ("default", "system-reader", "system-legacy"):
+            path = f"sys/policies/acl/{name}"
+            assert cluster.read(path)["policy"] == vault.read(path)["policy"]
+        assert capabilities(cluster, ["system-reader"], "system-kv/no") == ["deny"]
+
+    def test_a_rule_that_holdfast_rejects_denies_its_path(self, cluster: Api, imported: Any) -> None:
+        policies = ["system-reader", "system-odd"]
+        assert capabilities(cluster, policies, "system-kv/hidden") == ["deny"]
+        assert capabilities(cluster, policies, "system-kv/own") == ["update"]
+        assert [finding["severity"] for finding in imported.findings("system-odd")] == ["withheld"]
+        assert (imported.exit_code, cluster.read("sys/import")["withheld"] > 0) == (4, True)
+
+    def test_the_password_policy_generates_passwords(self, cluster: Api) -> None:
+        password = cluster.read("sys/policies/password/system/generate")["password"]
+        assert (len(password), set(password) - set("xyz")) == (12, set())
+
+    def test_rate_limits_apply(self, cluster: Api) -> None:
+        responses = [cluster.request("GET", "system-kv/slow") for _ in range(3)]
+        assert [response.status_code for response in responses] == [404, 404, 429]
+        assert "Retry-After" in responses[-1].headers
+
+    def test_an_approle_role_quota_limits_all_logins_at_the_lowest_rate(self, cluster: Api, imported: Any) -> None:
+        quota = cluster.read("sys/quotas/rate-limit/system-role")
+        assert (quota["path"], quota["role"], quota["rate"]) == ("auth/system-approle/login", "", 5)
+        assert imported.findings("system-role")
+
+    def test_the_audit_log_has_the_same_hashes_and_shows_the_import(
+        self, cluster: Api, vault: RaftVault, held: dict[str, Any]
+    ) -> None:
+        before, after = (api.write("sys/audit-hash/system", input="x")["data"]["hash"] for api in (vault, cluster))
+        assert after == before
+        cluster.request("GET", "system-kv/traced", headers={"X-Trace": "x"})
+        requests = [json.loads(line).get("request") or {} for line in held["log"].read_text().splitlines()]
+        by_path = {request.get("path"): request for request in requests}
+        assert by_path["system-kv/traced"]["headers"]["x-trace"] == [before]
+        assert by_path["sys/import/mount/mounts/system-kv"]["data"]["accessor"].startswith("hmac-sha256:")
+
+    def test_cors_is_enabled(self, cluster: Api, vault: RaftVault) -> None:
+        before, after = (api.read("sys/config/cors") for api in (vault, cluster))
+        assert after["allowed_origins"] == before["allowed_origins"]
+        assert sorted(after["allowed_headers"]) == sorted(before["allowed_headers"])
