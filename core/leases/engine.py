@@ -9,11 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from http import HTTPStatus
 
 import msgspec
 
-from holdfast.core.leases import expiration, revocation_jobs, store
+from holdfast.core.leases import expiration, importing, revocation_jobs, store
 from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_effects
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -122,7 +123,15 @@ class LeasesEngine:
         )
 
     def paths(self) -> Sequence[PathSpec]:
+        import_leases = OperationSpec(
+            partial(importing.import_leases, self._engines),
+            "Import leases from a Vault snapshot.",
+            importing.LEASES,
+            in_turn=False,
+            imports=True,
+        )
         paths = (
+            _path("import", {Operation.UPDATE: import_leases}),
             _path("", {Operation.READ: OperationSpec(_list_all, "List the irrevocable leases.", _TYPE)}, sudo=True),
             _path("count", {Operation.READ: OperationSpec(_count, "Count leases by mount.", _TYPE)}),
             _path(

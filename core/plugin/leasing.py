@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from holdfast.core.plugin.contract import MakePassword, StorageView, no_password
+from holdfast.core.plugin.fields import Field
 from holdfast.core.request import NewLease
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
@@ -106,5 +107,39 @@ class RenewsLeases(Protocol):
         ones.
 
         Writes to the view commit together with the renewal. Raise RenewalRejected if the lease's role no longer exists.
+        """
+        ...
+
+
+@dataclass(frozen=True)
+class ImportedLease:
+    """A lease from a Vault snapshot, as passed to the engine whose mount issued it.
+
+    name: the random last segment of the lease ID.
+    path: the path of the request that issued the lease, relative to the mount, such as creds/web.
+    data: the engine's `imported_lease_fields`, parsed.
+    issued: when the lease was issued.
+    accessor: the accessor of the owning token; empty if that token was not imported.
+    random_bytes: a cryptographically secure source.
+    """
+
+    name: str = field(repr=False)
+    path: str = field(repr=False)
+    data: Mapping[str, Any] = field(repr=False)
+    issued: datetime
+    accessor: str = field(repr=False)
+    random_bytes: Callable[[int], bytes] = field(repr=False)
+
+
+class ImportsLeases(Protocol):
+    """An engine that takes over the leases of a Vault snapshot. Without this hook, they are rejected."""
+
+    imported_lease_fields: Mapping[str, Field]
+    """The parameters that describe the secret of an imported lease."""
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView, /) -> Mapping[str, Any]:
+        """Return the private data for the lease's other hooks. Writes to the view commit together with the lease.
+
+        It must be idempotent, and must not contact an external system. Raise InvalidArgument to reject the lease.
         """
         ...

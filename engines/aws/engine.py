@@ -33,7 +33,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_http_url
-from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, Threads
@@ -130,6 +130,7 @@ class AwsEngine:
     )
     period_s = 10
     work_folders = (DUE,)
+    imported_lease_fields: Mapping[str, Field] = {"username": Text("The name of the IAM user; empty for STS.")}
 
     def __init__(self, cloud: AwsClient | None = None) -> None:
         self._cloud = cloud or AwsClient()
@@ -318,6 +319,10 @@ class AwsEngine:
         return Response(
             data={}, lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}), act=Act(do=make)
         )
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002
+        """Return the private data of an imported lease."""
+        return lease.data
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Apply the current TTLs of config/lease. Raises RenewalRejected if the role no longer issues IAM users."""

@@ -63,6 +63,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
                 "The credentials of a static role.",
                 captures=self.captures,
             ),
+            self.import_path(_PARAMETERS),
         )
 
     def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:

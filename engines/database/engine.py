@@ -36,7 +36,8 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
-from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
@@ -58,7 +59,7 @@ from holdfast.engines.database.records import (
     save,
 )
 from holdfast.engines.database.rotate_root import RootPassword
-from holdfast.engines.database.statements import decode_statements, find_account_hosts, render_statements
+from holdfast.engines.database.statements import decode_statements, find_account_hosts, is_sql_safe, render_statements
 from holdfast.engines.database.static_creds import StaticRoles
 from holdfast.engines.database.tls import check_tls
 from holdfast.proto.errors import (
@@ -156,6 +157,16 @@ _ROLE: Mapping[str, Field] = {
     "max_ttl": Duration("The maximum TTL of a user's lease, including renewals."),
     "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
 }
+_IMPORTED_CONFIG: Mapping[str, Field] = {
+    **_CONFIG,
+    "next_password": Text("The password of an unfinished root rotation, if any.", secret=True),
+}
+_IMPORTED_LEASE: Mapping[str, Field] = {
+    "username": Text("The name of the dynamic user.", required=True),
+    "role": Text("The name of the role.", required=True),
+    "db_name": Text("The name of the connection under config/.", required=True),
+    "revocation_statements": Statements("The statements that drop the user once the role is deleted.", default=()),
+}
 
 
 class _Connections(Folder[Config]):
@@ -222,6 +233,7 @@ class DatabaseEngine:
     )
     period_s = 10
     work_folders = (DUE,)
+    imported_lease_fields = _IMPORTED_LEASE
 
     def __init__(self, connections: Connections | None = None) -> None:
         self._connections = connections or Connections()
@@ -275,6 +287,7 @@ class DatabaseEngine:
                 captures=_ROLES.captures,
             ),
             *self._static.paths(),
+            import_path("config/{name}", self.import_config, "Import a connection.", _IMPORTED_CONFIG),
         )
 
     # --- connections
@@ -283,6 +296,25 @@ class DatabaseEngine:
         """Create or update a connection, verifying it first unless `verify_connection` is false."""
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
+        after = await self._build_config(ctx, view, before)
+        if not after.verify_connection:
+            save(view, CONFIG, name, after)
+            return Response()
+
+        async def record(view: StorageView) -> None:
+            if await find(view, CONFIG, name, Config) != before:
+                raise Conflict("the connection was changed concurrently: read it, then retry")
+            save(view, CONFIG, name, after)
+
+        return Response(act=Act(do=self._tried(after), record=record))
+
+    async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
+        self._root.adopt(view, ctx.fields["name"], await self._build_config(ctx, view, None), ctx.now.timestamp())
+        return Response()
+
+    async def _build_config(self, ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+        """Apply the request's parameters to a stored connection, if any, and validate the result."""
         parameters = {key: value for key, value in ctx.data.items() if value is not None}
         parameters.pop("auth_type", None)
         if parameters.pop("self_managed", False):
@@ -312,17 +344,8 @@ class DatabaseEngine:
             usernames.check(after.username_template)
         # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
         for warning in insecure.accept(await self._connections.risks(after)):
-            log.warning("insecure_database_connection", connection=name, message=warning)
-        if not after.verify_connection:
-            save(view, CONFIG, name, after)
-            return Response()
-
-        async def record(view: StorageView) -> None:
-            if await find(view, CONFIG, name, Config) != before:
-                raise Conflict("the connection was changed concurrently: read it, then retry")
-            save(view, CONFIG, name, after)
-
-        return Response(act=Act(do=self._tried(after), record=record))
+            log.warning("insecure_database_connection", connection=ctx.fields["name"], message=warning)
+        return after
 
     async def reset(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Verify the configuration with a new connection. Idle connections are closed soon anyway, so none needs a
@@ -404,6 +427,13 @@ class DatabaseEngine:
             ),
             act=Act(do=make),
         )
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
+        """Return the private data of an imported user's lease."""
+        if not is_sql_safe(lease.data["username"]):  # it would fail the revocation of a whole batch of users
+            raise InvalidArgument("username contains a character that would need quoting in SQL", field="username")
+        role = await find(view, ROLES, lease.data["role"], Role)
+        return {**lease.data, "hosts": find_account_hosts(role.creation_statements if role else ())}
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Drop the lease's user, if it exists."""

@@ -20,6 +20,7 @@ class RootPassword:
         self._connections = connections
         self._rotation = RootRotation(CONFIG, Config, self._set)
         self.run_step = self._rotation.run_step
+        self.adopt = self._rotation.adopt
         self.usage = self._rotation.usage
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -92,6 +92,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
                 "Rotates the password of a static role.",
                 captures=self.captures,
             ),
+            self.import_path(_PARAMETERS),
         )
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:

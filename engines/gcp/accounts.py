@@ -30,12 +30,13 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
+from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, NothingDone, Threads, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
-from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, project_of
+from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, is_rsa_key, project_of
 from holdfast.engines.gcp.records import (
     DOOMED,
     KEY,
@@ -67,6 +68,13 @@ _COMMON: Mapping[str, Field] = {
 _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
     ROLESETS: {"project": Text("The project in which the service account is created.", default=None), **_COMMON},
     STATIC: {"service_account_email": Text("The email address of the service account.", default=None), **_COMMON},
+}
+_IMPORT_PARAMETERS: Mapping[str, Field] = {
+    **_COMMON,
+    "email": Text("The email address of the service account.", required=True),
+    "project": Text("The project of a roleset's service account."),
+    "private_key": Text("The key that requests access tokens, in PEM.", bytes_max=16 * 1024, secret=True),
+    "private_key_id": Text("The id of that key."),
 }
 _HELP = {
     ROLESETS: "A roleset: a service account that the engine creates.",
@@ -123,6 +131,7 @@ class Accounts(Folder[Account]):
             self._token(f"{folder}/{{name}}/token"),
             self._key(f"{folder}/{{name}}/key"),
             *legacy_paths,
+            import_path(f"{folder}/{{name}}", self.import_account, "Import an account.", _IMPORT_PARAMETERS),
         )
 
     def _token(self, path: str) -> PathSpec:
@@ -192,6 +201,15 @@ class Accounts(Folder[Account]):
             self.save(ctx, view, after)
             return Response()
         return await self._build_account(ctx, view, before, after)
+
+    async def import_account(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Store an account from a Vault snapshot, whose service account, bindings and key already exist."""
+        account = Account(**{key: value for key, value in ctx.data.items() if value is not None})
+        needs_key = account.secret_type == TOKEN or bool(account.private_key)
+        if needs_key and not await ctx.compute(is_rsa_key, account.private_key):
+            raise InvalidArgument("private_key must be an RSA key in PEM", field="private_key")
+        self.save(ctx, view, account)
+        return Response()
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Replace a roleset's service account."""

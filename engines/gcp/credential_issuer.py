@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
-from holdfast.core.plugin import Act, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
-from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin import Act, Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import ActContext, Deadline, Threads
 from holdfast.engines.gcp import bindings
@@ -42,6 +42,11 @@ KEY_PARAMETERS: Mapping[str, Field] = {
     "key_algorithm": Text("The algorithm of the service account key.", choices=("KEY_ALG_RSA_2048",)),
     "key_type": Text("The format of the key: a JSON credentials file or PKCS #12.", choices=(JSON_FILE, PKCS12_FILE)),
     "ttl": Duration("The TTL of the service account key's lease.", default=0),
+}
+IMPORTED_LEASE: Mapping[str, Field] = {
+    "email": Text("The email address of the service account.", required=True),
+    "key_id": Text("The id of the service account key.", pattern=r"[\w-]+", rule="a key id", required=True),
+    "bindings_changed": Boolean("Whether the account's bindings have changed since the key was issued.", default=False),
 }
 
 
@@ -133,8 +138,7 @@ class CredentialIssuer:
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Apply the configured TTLs. Raises RenewalRejected if the key's account was deleted or has other bindings."""
-        folder, name, *_ = context.path.split("/")  # key/NAME, roleset/NAME/key or static-account/NAME/key
-        account = await find(view, f"{STATIC if folder == STATIC else ROLESETS}/{name}", Account)
+        account = await _find_account(view, context.path)
         if account is None or account.email != context.private["email"]:
             raise RenewalRejected(
                 "the lease cannot be renewed because its roleset or static account has been deleted or replaced"
@@ -155,6 +159,20 @@ class CredentialIssuer:
         if not found and now < settled:
             deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=settled)
             schedule_deletion(view, f"key-{public}", deletion, now)
+
+
+async def import_key(lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
+    """Return the private data of an imported key's lease. Its key id takes the place of the unknown fingerprint."""
+    key_id, account = lease.data["key_id"], await _find_account(view, lease.path)
+    view.put(f"{KEY_IDS}/{key_id}", key_id.encode())
+    digest = "" if account is None or lease.data["bindings_changed"] else _digest(account.bindings)
+    return {"email": lease.data["email"], "public": key_id, "bindings": digest}
+
+
+async def _find_account(view: StorageView, path: str) -> Account | None:
+    """Return the account of a key that was issued at key/NAME, roleset/NAME/key or static-account/NAME/key."""
+    folder, _, rest = path.partition("/")
+    return await find(view, f"{STATIC if folder == STATIC else ROLESETS}/{rest.partition('/')[0]}", Account)
 
 
 def _digest(bindings_text: str) -> str:

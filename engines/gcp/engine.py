@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
+from typing import Any
 
 import msgspec
 
@@ -31,14 +32,14 @@ from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_url
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, Threads
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
-from holdfast.engines.gcp.credential_issuer import CredentialIssuer
+from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
 from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
 from holdfast.engines.gcp.records import (
     CONFIG,
@@ -118,6 +119,7 @@ class GcpEngine:
     )
     period_s = 10
     work_folders = (DUE,)
+    imported_lease_fields = IMPORTED_LEASE
 
     def __init__(self, google: GoogleClient | None = None, make_key: Callable[[], str] = new_key) -> None:
         self._google = google or GoogleClient()
@@ -279,6 +281,10 @@ class GcpEngine:
         return await self._secrets.impersonated(ctx, view, await _IMPERSONATED_ACCOUNTS.load(ctx, view))
 
     # --- revocation and cleanup
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
+        """Return the private data of an imported service account key's lease."""
+        return await import_key(lease, view)
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Check the account of the lease's key again, and apply the configured TTLs."""

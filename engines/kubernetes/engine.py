@@ -35,7 +35,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
@@ -99,6 +99,12 @@ _CREDS: Mapping[str, Field] = {
     "ttl": Duration("The TTL of the token.", default=0),
     "audiences": Texts("The audiences of the token."),
 }
+_IMPORTED_LEASE: Mapping[str, Field] = {
+    "namespace": Text("The namespace of the service account.", required=True),
+    "name": Text("The name of the generated objects; empty for a token of an existing service account."),
+    "generated_role_type": Text("The kind of the generated role, if there is one.", choices=(ROLE, CLUSTER_ROLE)),
+    "cluster_role_binding": Boolean("Whether the generated binding is a ClusterRoleBinding.", default=False),
+}
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
@@ -133,6 +139,7 @@ class KubernetesEngine:
     type = "kubernetes"
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
     sole_routes = ("check", "config", "creds/{name}", "roles", "roles/{name}")
+    imported_lease_fields = _IMPORTED_LEASE
 
     def __init__(self, cluster: KubernetesClient | None = None) -> None:
         self._cluster = cluster or KubernetesClient()
@@ -336,6 +343,21 @@ class KubernetesEngine:
             labels=role.extra_labels,
             annotations=role.extra_annotations,
         )
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002
+        """Return the private data of an imported token's lease: the objects that its revocation deletes."""
+        data = lease.data
+        if not data["name"]:
+            return {}
+        account = Account(
+            namespace=data["namespace"],
+            name=data["name"],
+            role=data["name"],
+            kind=data["generated_role_type"] or ROLE,
+            rules=({},) if data["generated_role_type"] else (),
+            everywhere=data["cluster_role_binding"],
+        )
+        return {"account": msgspec.to_builtins(account)}
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the objects created for a token. A token of an existing account cannot be revoked and only expires."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from datetime import UTC, datetime
+from typing import Any
 
 import msgspec
 
@@ -20,6 +21,7 @@ from holdfast.core.plugin import (
     HandlerContext,
     Integer,
     NewLease,
+    Object,
     Operation,
     OperationSpec,
     PathSpec,
@@ -36,7 +38,7 @@ from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import trust_of
 from holdfast.core.plugin.helpers.ldap import CONNECTION_FIELDS, check_feature_level, connection_settings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
-from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Deadline, NothingDone, Threads
@@ -113,6 +115,13 @@ _ROLE: Mapping[str, Field] = {
     "default_ttl": Duration("The default TTL of an account's lease.", default=0),
     "max_ttl": Duration("The maximum TTL of an account's lease, including renewals.", default=0),
 }
+_IMPORTED_LEASE: Mapping[str, Field] = {
+    "service_account_name": Text("For a check-out: the name of the account."),
+    "deletion_ldif": Text("For a dynamic account: the LDIF template that deletes it.", bytes_max=4 * 1024),
+    "template_data": Object(
+        "The values of the template's variables, such as Username.", values=Text("A value."), default={}, secret=True
+    ),
+}
 
 
 class LdapEngine:
@@ -137,6 +146,7 @@ class LdapEngine:
     )
     period_s = 10
     work_folders = (DUE,)
+    imported_lease_fields = _IMPORTED_LEASE
 
     def __init__(self, directory: LdapClient | None = None) -> None:
         self._directory = directory or LdapClient()
@@ -290,6 +300,16 @@ class LdapEngine:
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"steps": removal}),
             act=Act(do=make),
         )
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
+        """Return the private data of the imported lease of a check-out or a dynamic account."""
+        if lease.data["service_account_name"]:
+            return await self._libraries.import_lease(lease, view)
+        variables = dict(lease.data["template_data"])
+        names = variables.pop("DisplayName", ""), variables.pop("RoleName", "")
+        template_data = usernames.TemplateData(*names, lease.issued, lease.random_bytes, variables)
+        steps = ldif.render(ldif.parse(lease.data["deletion_ldif"], "deletion_ldif"), template_data, "deletion_ldif")
+        return {"steps": [msgspec.to_builtins(step) for step in steps]}
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Apply the current TTLs of the lease's role or library."""

@@ -19,16 +19,19 @@ from holdfast.core.plugin import (
     Field,
     HandlerContext,
     NewLease,
+    Object,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
     StorageView,
+    Text,
     Texts,
 )
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
-from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, ActContext, Threads
 from holdfast.engines.ldap.client import LdapClient
@@ -58,6 +61,14 @@ _CHECK_OUT_PARAMETERS: Mapping[str, Field] = {
 }
 _CHECK_IN_PARAMETERS: Mapping[str, Field] = {
     "service_account_names": Texts("The accounts to check in. Optional if only one is checked out.", count_max=100)
+}
+_IMPORT_PARAMETERS: Mapping[str, Field] = {
+    **_PARAMETERS,
+    "checked_out": Object(
+        "The borrower's entity id, or an empty string, for each account that is checked out.",
+        values=Text("An entity id."),
+        default={},
+    ),
 }
 
 
@@ -118,19 +129,13 @@ class Libraries(Folder[Library]):
                 "Forces the check-in of accounts.",
                 captures=self.captures,
             ),
+            import_path("library/{name}", self.import_library, "Import a library.", _IMPORT_PARAMETERS),
         )
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update a library. It is stored once the passwords of the added accounts have been changed."""
-        parameters = {key: value for key, value in ctx.data.items() if value is not None}
         before = await self.find(ctx, view)
-        if not parameters.get(
-            "service_account_names", before is not None and "service_account_names" not in parameters
-        ):
-            raise InvalidArgument("service_account_names is missing", field="service_account_names")
-        after = Library(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
-        if not 0 < after.ttl <= after.max_ttl:
-            raise InvalidArgument("ttl must be greater than 0 and not longer than max_ttl", field="ttl")
+        after = _build_library(ctx, before)
         existing = before.service_account_names if before else ()
         added = [account for account in after.service_account_names if account not in existing]
         if not added:
@@ -149,6 +154,28 @@ class Libraries(Folder[Library]):
             await self._store(ctx, view, before, after)
 
         return Response(act=Act(do=do, record=record))
+
+    async def import_library(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Store a library and its check-outs from a Vault snapshot, without changing any password."""
+        library = _build_library(ctx, None)
+        await self._store(ctx, view, None, library)
+        for account in library.service_account_names:
+            if (entity_id := ctx.data["checked_out"].get(account)) is not None:
+                checkout = CheckOut(id="", library=ctx.fields["name"], entity=entity_id, since=0, given=True)
+                save(view, account_path(LENT, account), checkout)
+        return Response()
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
+        """Return the private data of an imported check-out's lease.
+
+        A lease outlasts the check-in of its account, so the current check-out belongs to the account's newest lease.
+        """
+        account, issued = lease.data["service_account_name"], lease.issued.timestamp()
+        checkout = await find(view, account_path(LENT, account), CheckOut)
+        if checkout is not None and checkout.since <= issued:
+            checkout = msgspec.structs.replace(checkout, id=lease.name, token=lease.accessor, since=issued)
+            save(view, account_path(LENT, account), checkout)
+        return {"account": account, "lent": lease.name}
 
     async def _check_available(
         self, ctx: HandlerContext, view: StorageView, existing: Sequence[str], accounts: Sequence[str]
@@ -293,6 +320,17 @@ class Libraries(Folder[Library]):
         await self._threads.undo(self._directory.set_password, config, context.private["account"], "", password)
         if checkout.given or context.now.timestamp() >= checkout.since + LATE_S:
             view.delete(path)
+
+
+def _build_library(ctx: HandlerContext, before: Library | None) -> Library:
+    """Apply the request's parameters to a stored library, if any. Raises InvalidArgument."""
+    parameters = {key: ctx.data[key] for key in _PARAMETERS if ctx.data[key] is not None}
+    if not parameters.get("service_account_names", before is not None and "service_account_names" not in parameters):
+        raise InvalidArgument("service_account_names is missing", field="service_account_names")
+    after = Library(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
+    if not 0 < after.ttl <= after.max_ttl:
+        raise InvalidArgument("ttl must be greater than 0 and not longer than max_ttl", field="ttl")
+    return after
 
 
 async def _check_checked_in(view: StorageView, account: str) -> None:

@@ -70,6 +70,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
                 "Rotates the password of a static role.",
                 captures=self.captures,
             ),
+            self.import_path({**_PARAMETERS, "last_password": Text("The previous password.", secret=True)}),
         )
 
     def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:  # noqa: ARG002

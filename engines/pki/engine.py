@@ -20,12 +20,12 @@ from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import ca_generation as authorities
 from holdfast.engines.pki import config_endpoints as settings
-from holdfast.engines.pki import crl_signing, issuers, ocsp, role
+from holdfast.engines.pki import crl_signing, encoding, issuers, ocsp, role, snapshot_import
 from holdfast.engines.pki import fetch as reading
 from holdfast.engines.pki import issue_sign as issuing
 from holdfast.engines.pki import revocation as revoking
@@ -40,6 +40,7 @@ from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER
 from holdfast.engines.pki.name_validation import check_patterns
 from holdfast.engines.pki.usage import report_usage
+from holdfast.proto.errors import InvalidArgument
 
 _DEFAULT = Text("The id or name of the new default issuer.")
 _CAPTURES = {
@@ -111,6 +112,9 @@ class PkiEngine:
     work_folders = ("",)
     revokes_in_view = True
     deferrable_folder = "certs"
+    imported_lease_fields: Mapping[str, Field] = {
+        "serial_number": Text("The certificate's serial number.", required=True)
+    }
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()
@@ -125,12 +129,20 @@ class PkiEngine:
             *_AUTHORITIES,
             *_SETTINGS,
             *acme.paths(),
+            *snapshot_import.PATHS,
         )
         return with_effects(paths, EFFECTS)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Revoke the certificate of a lease that has expired or was revoked."""
         await revoking.revoke_leased_certificate(context, view)
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002
+        """Return the private data of an imported certificate's lease."""
+        serial = encoding.read_serial(lease.data["serial_number"])
+        if serial is None:
+            raise InvalidArgument("serial_number must be hexadecimal", field="serial_number")
+        return {"serial": encoding.serial_key(serial)}
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles with a pattern or template that can never match."""

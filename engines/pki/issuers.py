@@ -83,7 +83,7 @@ async def add_key(ctx: HandlerContext, view: StorageView, private: bytes, name: 
     for key_id, entry in index.keys.items():
         if entry.fingerprint == fingerprint:
             return key_id
-    _check_name(name, index.keys, "key_name")
+    check_name(name, index.keys, "key_name")
     key_id, (kind, _) = records.new_id(ctx), keys.type_and_bits(keys.load_public(public))
     records.save(view, f"keys/{key_id}", Key(private=private, type=kind))
     entry = IndexEntry(name=name, fingerprint=fingerprint)
@@ -98,7 +98,7 @@ async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, key_id
     for issuer_id, entry in index.issuers.items():
         if entry.fingerprint == fingerprint:
             return issuer_id
-    _check_name(name, index.issuers, "issuer_name")
+    check_name(name, index.issuers, "issuer_name")
     issuer_id = records.new_id(ctx)
     parsed = x509.load_der_x509_certificate(certificate)
     entry = IndexEntry(
@@ -193,7 +193,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     effect = effects.PATCH_ISSUER if ctx.operation is Operation.PATCH else effects.UPDATE_ISSUER
     await effects.authorize_issuer(ctx, effect, index, issuer_id)
     if data["issuer_name"] is not None and data["issuer_name"] != index.issuers[issuer_id].name:
-        _check_name(data["issuer_name"], index.issuers, "issuer_name")
+        check_name(data["issuer_name"], index.issuers, "issuer_name")
         entry = msgspec.structs.replace(index.issuers[issuer_id], name=data["issuer_name"])
         _update_index(view, index, issuers={**index.issuers, issuer_id: entry})
     changes: dict[str, Any] = {}
@@ -202,7 +202,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     if data["leaf_not_after_behavior"]:
         changes["beyond"] = data["leaf_not_after_behavior"]
     if data["revocation_signature_algorithm"] is not None:
-        changes["revocation_algorithm"] = await _algorithm(view, issuer, data["revocation_signature_algorithm"])
+        changes["revocation_algorithm"] = await resolve_algorithm(view, issuer, data["revocation_signature_algorithm"])
     if data["usage"] is not None:
         changes["usage"] = tuple(sorted({*data["usage"], "read-only"}))
     if data["manual_chain"] is not None:
@@ -227,7 +227,7 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=await _issuer_to_response(view, issuer_id, await _load(view, issuer_id)))
 
 
-async def _algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
+async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
     """Return the canonical name of a signature algorithm. Raise InvalidArgument unless the issuer's key supports it."""
     if not requested:
         return ""
@@ -284,7 +284,7 @@ async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
     key_id = _require_id(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
     await effects.authorize_key(ctx, effects.RENAME_KEY, index, key_id)
     if ctx.data["key_name"] != index.keys[key_id].name:
-        _check_name(ctx.data["key_name"], index.keys, "key_name")
+        check_name(ctx.data["key_name"], index.keys, "key_name")
         entry = msgspec.structs.replace(index.keys[key_id], name=ctx.data["key_name"])
         _update_index(view, index, keys={**index.keys, key_id: entry})
     return await _key_response(view, key_id)
@@ -396,7 +396,7 @@ def _chain(first: str, parsed: Mapping[str, x509.Certificate]) -> Sequence[str]:
             (
                 issuer_id
                 for issuer_id, other in parsed.items()
-                if issuer_id not in chain and _is_issued_by(certificate, other)
+                if issuer_id not in chain and is_issued_by(certificate, other)
             ),
             None,
         )
@@ -406,7 +406,8 @@ def _chain(first: str, parsed: Mapping[str, x509.Certificate]) -> Sequence[str]:
     return chain
 
 
-def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Return whether `issuer` signed the certificate."""
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature):
@@ -424,7 +425,8 @@ def check_is_ca(certificate: x509.Certificate, field: str) -> None:
         raise InvalidArgument(f"{field} contains a certificate that is not a CA certificate", field=field)
 
 
-def _check_name(name: str, known: Mapping[str, IndexEntry], field: str) -> None:
+def check_name(name: str, known: Mapping[str, IndexEntry], field: str) -> None:
+    """Raise an error unless an issuer or key with this name can be added to the `known` ones."""
     if len(known) >= ISSUERS_MAX:
         raise FailedPrecondition(f"the mount has reached its limit of {ISSUERS_MAX} issuers or keys: delete some")
     if name == "default":

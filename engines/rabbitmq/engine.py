@@ -33,7 +33,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
-from holdfast.core.plugin.leasing import LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
@@ -115,6 +115,7 @@ class RabbitmqEngine:
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
     sole_routes = ("config/connection", "config/lease", "creds/{name}", "roles", "roles/{name}")
+    imported_lease_fields: Mapping[str, Field] = {"username": Text("The name of the dynamic user.", required=True)}
 
     def __init__(self, broker: RabbitmqClient | None = None) -> None:
         self._broker = broker or RabbitmqClient()
@@ -227,6 +228,10 @@ class RabbitmqEngine:
             lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private={"username": user}),
             act=Act(do=make),
         )
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002
+        """Return the private data of an imported lease."""
+        return lease.data
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Renew a lease within the current lease configuration, if its role still exists."""

@@ -31,7 +31,8 @@ from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ssh import keys, zero_address
@@ -70,6 +71,9 @@ _AUTHORITY: Mapping[str, Field] = {
     "public_key": Text("The CA public key. Optional: it is derived from private_key.", bytes_max=_PEM_BYTES_MAX),
     "key_type": _KEY_TYPE,
     "key_bits": _KEY_BITS,
+}
+_IMPORTED_AUTHORITY: Mapping[str, Field] = {
+    "private_key": Text("The CA private key.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True)
 }
 _CERTIFICATE: Mapping[str, Field] = {
     "valid_principals": Texts("The user names or host names for which the certificate is valid."),
@@ -226,11 +230,17 @@ class SshEngine:
                 },
                 "Finds the roles that generate one-time passwords for a server.",
             ),
+            import_path("ca", self.import_authority, "Import the CA key.", _IMPORTED_AUTHORITY),
         )
         sign = Effect("role.sign", "update sign/{role}", vault_routes("update issue/{role}"))
         return with_effects(paths, [sign, zero_address.WRITE_ROLE])
 
     revokes_in_view = True
+    imported_lease_fields = passwords.IMPORTED_LEASE
+
+    async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
+        """Store an imported one-time password, and return the private data of its lease."""
+        return passwords.import_password(lease.data, view)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the one-time password of a terminated lease, if it is still unused."""
@@ -275,6 +285,12 @@ class SshEngine:
             raise InvalidArgument("public_key does not match private_key", field="public_key")
         save(view, "ca", authority)
         return Response(data=None if data["private_key"] else {"public_key": authority.public})
+
+    async def import_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Store the CA key of a Vault snapshot. Unlike `config/ca`, this can be repeated."""
+        private = await ctx.compute(keys.read_private, ctx.data["private_key"])
+        save(view, "ca", Authority(private=private, public=keys.public_of(private)))
+        return Response()
 
     async def delete_authority(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Delete the CA key, if it exists."""

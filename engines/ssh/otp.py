@@ -35,6 +35,12 @@ CREDENTIAL: Mapping[str, Field] = {
 }
 VERIFY = {"otp": Text("The one-time password.", required=True, secret=True)}
 LOOKUP = {"ip": Text("The server's IP address.", required=True)}
+IMPORTED_LEASE: Mapping[str, Field] = {
+    **VERIFY,
+    "ip": Text("The server's IP address; empty if the password has been used."),
+    "username": Text("The user name on the server."),
+    "role_name": Text("The name of the role."),
+}
 
 
 class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
@@ -110,6 +116,14 @@ async def verify(ctx: HandlerContext, view: StorageView) -> Response:
         raise Corruption("a one-time password's record is corrupt: restore this node from its peers") from None
     view.delete(path)
     return Response(data={"ip": otp.ip, "role_name": otp.role_name, "username": otp.username})
+
+
+def import_password(data: Mapping[str, Any], view: StorageView) -> Mapping[str, Any]:
+    """Store the password of an imported lease, unless it has been used. Return the lease's private data."""
+    if data["ip"]:
+        record = Password(ip=address(data["ip"]), username=data["username"], role_name=data["role_name"])
+        view.put(_path(data["otp"]), msgspec.msgpack.encode(record))
+    return {"otp": _path(data["otp"])}
 
 
 def address(text: str) -> str:

@@ -15,7 +15,16 @@ from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.engines.transit import certificates, effects, encryption, jose, keys, signing, version_handlers
+from holdfast.engines.transit import (
+    certificates,
+    effects,
+    encryption,
+    jose,
+    keys,
+    signing,
+    snapshot_import,
+    version_handlers,
+)
 from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
@@ -237,6 +246,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "For compatibility with Vault: the size of the key cache.",
     ),
     *TOOL_PATHS,
+    *snapshot_import.PATHS,
 )
 
 

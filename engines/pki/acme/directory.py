@@ -204,7 +204,7 @@ async def _verify_request(
 
 async def account_of(view: StorageView, account_id: str) -> Account | None:
     """Return an account, or None if it does not exist. `account_id` is untrusted input."""
-    if not (account_id.isascii() and account_id.isalnum()):
+    if not (account_id.isascii() and account_id.replace("-", "").isalnum()):  # an imported id is a UUID
         return None
     return await records.find(view, f"acme/accounts/{account_id}", Account)
 

@@ -136,6 +136,12 @@ class Rotation(Generic[R, S]):
             role = msgspec.structs.replace(role, due=min(at, role.settles) if role.settles else at)
         self._store(view, name, before, role)
 
+    def adopt(self, view: StorageView, name: str, before: R | None, role: R, now: float) -> None:
+        """Store an account that another system rotated until now. A pending password is set as soon as possible."""
+        if role.next_password:
+            role = msgspec.structs.replace(role, intended=now, due=now)
+        self.schedule(view, name, before, role, now)
+
     def delete(self, view: StorageView, name: str, role: R) -> None:
         """Delete an account's record. The external account is not changed."""
         view.delete(f"{self.folder}/{name}")
@@ -226,6 +232,12 @@ class RootRotation(Generic[R]):
             await ended(view, config.password)
 
         return Response(act=Act(do=do, record=record, forget=forget))
+
+    def adopt(self, view: StorageView, name: str, config: R, now: float) -> None:
+        """Store root credentials from another system, and schedule the completion of their pending rotation."""
+        save(view, f"{self.folder}/{name}", config)
+        if config.next_password:
+            view.put(due_at(now, self.folder, name), b"")
 
     async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
         """Count the root credentials whose rotation has not finished. It is retried until it succeeds."""

@@ -9,11 +9,14 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.contract import HandlerContext, PathSpec, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
+from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.rotation import Rotation
+from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.core.plugin.usage import Measure, UsageContext
@@ -22,6 +25,13 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 R = TypeVar("R", bound=Any)
 S = TypeVar("S")
+
+_ROTATION_STATE: Mapping[str, Field] = {
+    "password": Text("The current password; empty if it was never rotated.", bytes_max=4096, secret=True),
+    "next_password": Text("The password of an unfinished rotation, if any.", bytes_max=4096, secret=True),
+    "last_rotation": Timestamp("When the password was last rotated."),
+    "next_rotation": Timestamp("When the password is next rotated."),
+}
 
 
 class StaticRoles(Folder[R], Generic[R, S]):
@@ -96,6 +106,27 @@ class StaticRoles(Folder[R], Generic[R, S]):
         self._rotation.schedule(view, name, before, after, now)
         return Response()
 
+    def import_path(self, parameters: Mapping[str, Field]) -> PathSpec:
+        """Return the path that imports a role with its current password. parameters: those of the role."""
+        pattern = f"{self.path}/{{name...}}" if self._tree else f"{self.path}/{{name}}"
+        return import_path(pattern, self._import, "Import a static role.", {**parameters, **_ROTATION_STATE})
+
+    async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Store a role with its password and schedule, without rotating the password."""
+        name, now = ctx.fields["name"], ctx.now.timestamp()
+        sent = {key: value for key, value in ctx.data.items() if value is not None and key not in _ROTATION_STATE}
+        role = msgspec.structs.replace(
+            self._changed(None, sent),
+            password=ctx.data["password"],
+            next_password=ctx.data["next_password"],
+            rotated=unix_time(ctx.data["last_rotation"]) or now,
+        )
+        await self._system(view, role)  # raises if the role's connection was not imported
+        await manage(view, self._account(role), f"{self.path}/{name}")
+        role = _with_next_rotation(role, unix_time(ctx.data["next_rotation"]), now)
+        self._rotation.adopt(view, name, await self.find(ctx, view), role, now)
+        return Response()
+
     def _changed(self, before: R | None, sent: Mapping[str, Any]) -> R:
         """Return the role with the request's parameters applied. Raises InvalidArgument."""
         sent = {key: value for key, value in sent.items() if key in self.kind.__struct_fields__}
@@ -127,3 +158,15 @@ class StaticRoles(Folder[R], Generic[R, S]):
         """Rotate a role's password now."""
         role = await self.load(ctx, view)
         return await self._rotation.begin(ctx, view, ctx.fields["name"], role, role)
+
+
+def _with_next_rotation(role: R, next_rotation: float, now: float) -> R:
+    """Return an imported role whose next rotation is at the given Unix time, if that is not 0.
+
+    The next rotation is computed from the last one, but Vault restarts the schedule when it is edited. The recorded
+    time of the last rotation is then moved, because applications rely on the TTL of their password.
+    """
+    if not next_rotation or abs(schedule.change_at(role, role.rotated) - next_rotation) < 1:
+        return role
+    rotated = next_rotation - role.rotation_period if role.rotation_period else min(now, next_rotation - 1)
+    return msgspec.structs.replace(role, rotated=rotated)
