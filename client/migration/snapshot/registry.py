@@ -7,8 +7,10 @@ from collections.abc import Iterator, Mapping
 from holdfast.client.migration.snapshot.layout import Mount, Table
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
 from holdfast.client.migration.snapshot.translators import audit, cors, internals, mounts, namespaces, policies, quotas
+from holdfast.client.migration.snapshot.translators.engines import TRANSLATORS, leases
 
 ENGINES: dict[str, Translator] = {
+    **TRANSLATORS,
     "kv": lambda _: (),
 }
 """The translator for each type of secrets engine. It receives the scope of one mount."""
@@ -55,6 +57,7 @@ STAGES: tuple[Translator, ...] = (
     cors.translate,
     translate_engines,
     translate_auth_methods,
+    leases.translate,
     namespaces.translate_locks,
 )
 """Each stage runs for every namespace, parents first, and completes before the next stage starts."""

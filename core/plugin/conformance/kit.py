@@ -225,7 +225,7 @@ class Conformance:
         _raise(failures)
 
     def samples_use_every_operation(self) -> None:
-        """Check that the samples use every operation, since the other checks cover only those."""
+        """Check that the samples use every public operation, since the other checks cover only those."""
         engine = self._factory()
         used = set()
         for sample in self._samples:
@@ -235,7 +235,7 @@ class Conformance:
                 for operation, item in spec.operations.items()
                 if dataclasses.replace(item, effects=declared.effects) == declared
             }
-        missing = {where for where, _ in _operations(engine)} - used - self._unused
+        missing = {where for where, declared in _operations(engine) if not declared.imports} - used - self._unused
         _raise([f"{where}: no sample uses it" for where in sorted(missing)])
 
     def handlers_meet_odd_values_with_an_error_of_the_tree(self) -> None:

@@ -1,0 +1,118 @@
+"""Translates the database engine: connections with their current passwords, dynamic roles and static roles."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators.engines import rotations
+from holdfast.client.migration.snapshot.translators.engines.objects import report_root_rotation, translate_roles
+
+_CONNECTION, _STATIC_ROLE = "database connection", "database static role"
+
+_PLUGINS = frozenset(
+    f"{name}-database-plugin" for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy")
+)
+
+_DETAILS = """
+    connection_url username password username_template password_authentication auth_type self_managed
+    max_open_connections max_idle_connections max_connection_lifetime
+    tls_ca tls_certificate_key tls_certificate private_key tls_server_name tls_skip_verify
+""".split()  # noqa: SIM905
+"""The connection details that Holdfast implements."""
+
+_UNUSED_DETAILS = ("backend", "name", "plugin_name", "disable_escaping")
+"""Vault stores every parameter that it does not know as a detail, such as those that Terraform and hvac repeat."""
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the steps for a database mount."""
+    root_log = rotations.read_log(scope, rotations.ROOT_ROTATION)
+    for name in scope.records.names("config/"):
+        with scope.translating(_CONNECTION, name):
+            yield from _translate_connection(scope, name, root_log)
+    yield from translate_roles(scope, "database role", "role", "roles", _convert_role)
+    static_log = rotations.read_log(scope, rotations.STATIC_ROTATION)
+    for name in scope.records.names("static-role/"):
+        with scope.translating(_STATIC_ROLE, name):
+            role = _convert_static_role(name, Fields(scope.records.json(f"static-role/{name}")), static_log)
+            if _is_supported(scope, role["db_name"]):
+                yield scope.step(_STATIC_ROLE, name, f"import/static-roles/{name}", role, concurrent=True)
+            else:
+                scope.leave_out(_STATIC_ROLE, name, "Holdfast does not support the plug-in of the role's connection")
+
+
+def _is_supported(scope: Scope, connection: str) -> bool:
+    """Return whether Holdfast has the plug-in of a connection. A deleted connection can be created again."""
+    config = scope.records.peek.optional_json(f"config/{connection}")
+    return config is None or config["plugin_name"] in _PLUGINS
+
+
+def _translate_connection(scope: Scope, name: str, log: rotations.LogEntries) -> Iterator[Step]:
+    config = Fields(scope.records.json(f"config/{name}"))
+    if not _is_supported(scope, name):
+        scope.leave_out(_CONNECTION, name, f"Holdfast does not support the plug-in {config.take('plugin_name')}")
+        return
+    report_root_rotation(scope, name, config)
+    details = Fields(config.take("connection_details", {})).copy_if_set(*_DETAILS).ignore(*_UNUSED_DETAILS).finish()
+    config.copy("plugin_name", "allowed_roles", "password_policy", "verify_connection").ignore("plugin_version")
+    config.copy("skip_static_role_import_rotation", root_rotation_statements="root_credentials_rotate_statements")
+    parameters = {**config.finish(), **details, "next_password": _find_next_password(name, details, log)}
+    yield scope.step(_CONNECTION, name, f"import/config/{name}", parameters)
+    if scope.has_failed(_CONNECTION, name) and parameters.get("username_template"):
+        # After rotate-root nobody else knows the password, so the connection is worth more than its template.
+        kind = f"{_CONNECTION} with the default username_template"
+        yield scope.step(kind, name, f"import/config/{name}", {**parameters, "username_template": ""})
+
+
+def _find_next_password(name: str, details: Mapping[str, Any], log: rotations.LogEntries) -> str:
+    """Return the password of an unfinished rotation of a connection's own user, or ""."""
+    for entry in log:
+        new, current = entry.get("NewPassword", ""), details.get("password")
+        is_same_user = (entry.get("ConnectionName"), entry.get("UserName")) == (name, details.get("username"))
+        if is_same_user and new != current and entry.get("OldPassword") in (current, new):  # Vault 1.21 logs new twice
+            return str(new)
+    return ""
+
+
+def _convert_statements(role: Fields, *kinds: str) -> dict[str, Any]:
+    """Return the statement parameters of a role. Before 0.10, Vault stored one string under another name."""
+    statements, parameters = Fields(role.take("statements", {})), {}
+    for kind in kinds:
+        parameter = "renew_statements" if kind == "renewal" else f"{kind}_statements"
+        old = statements.take(parameter, "")
+        parameters[parameter] = statements.take(kind) or old
+    statements.finish()
+    if role.take("credential_type"):
+        raise Unsupported("Holdfast issues only passwords, not private keys or client certificates")
+    return parameters
+
+
+def _convert_role(role: Fields) -> dict[str, Any]:
+    statements = _convert_statements(role, "creation", "revocation", "rollback", "renewal")
+    return {**role.copy("db_name").seconds("default_ttl", "max_ttl").ignore("name").finish(), **statements}
+
+
+def _convert_static_role(name: str, role: Fields, log: rotations.LogEntries) -> dict[str, Any]:
+    statements = _convert_statements(role, "rotation")
+    account = rotations.convert_static_account(name, Fields(role.take("static_account")), log)
+    account.copy("rotation_schedule").seconds("rotation_window").ignore("schedule")  # the parsed rotation_schedule
+    role.copy("db_name", "skip_import_rotation").ignore("name")
+    return {**role.finish(), **statements, **{name: value for name, value in account.finish().items() if value}}
+
+
+def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what is needed to renew and drop a lease's user. Old leases name only the role, not the connection."""
+    db_name = secret.get("db_name") or scope.records.peek.json(f"role/{secret['role']}")["db_name"]
+    if not _is_supported(scope, db_name):
+        raise Unsupported("Holdfast does not support the plug-in of the lease's connection: revoke the lease in Vault")
+    statements = secret.get("revocation_statements") or []
+    return {
+        "username": secret["username"],
+        "role": secret["role"],
+        "db_name": db_name,
+        "revocation_statements": statements,
+    }

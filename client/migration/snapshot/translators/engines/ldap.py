@@ -1,0 +1,77 @@
+"""Translates the LDAP secrets engine: the connection, dynamic and static roles, and libraries with their check-outs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Any
+
+from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators.engines import rotations
+from holdfast.client.migration.snapshot.translators.engines.objects import (
+    report_root_rotation,
+    translate_config,
+    translate_roles,
+)
+
+_STATIC_ROLE = "ldap static role"
+
+_CONNECTION = """
+    url binddn bindpass userdn userattr upndomain schema certificate insecure_tls starttls tls_min_version
+    tls_max_version request_timeout dereference_aliases
+""".split()  # noqa: SIM905
+
+_UNUSED = """
+    anonymous_group_search groupdn groupfilter groupattr use_token_groups use_pre111_group_cn_behavior max_page_size
+    username_as_alias userfilter discoverdn deny_null_bind CaseSensitiveNames EnableSamaccountnameLogin
+    connection_timeout last_bind_password last_bind_password_rotation
+""".split()  # noqa: SIM905
+"""The settings that Vault shares with its LDAP auth method and uses only there, and the previous root password."""
+
+_CREDENTIAL_TYPES = {1: "password", 2: "phrase"}
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the steps for an LDAP mount."""
+    scope.records.ignore("password/", "checkout/")  # Holdfast sets a new password at each check-out
+    yield from translate_config(scope, "ldap configuration", "config", "config", partial(_convert_config, scope))
+    yield from translate_roles(scope, "ldap role", "role", "role", _convert_role)
+    log = rotations.read_log(scope, rotations.STATIC_ROTATION)
+    for name in scope.records.names("static-role/"):
+        with scope.translating(_STATIC_ROLE, name):
+            role = Fields(scope.records.json(f"static-role/{name}"))
+            account = rotations.convert_static_account(name, Fields(role.take("static_account")), log)
+            parameters = {**role.finish(), **account.copy("dn", "last_password").finish()}
+            yield scope.step(_STATIC_ROLE, name, f"import/static-role/{name}", parameters, concurrent=True)
+    yield from translate_roles(scope, "ldap library", "library", "import/library", partial(_convert_library, scope))
+
+
+def _convert_config(scope: Scope, config: Fields) -> dict[str, Any]:
+    report_root_rotation(scope, "config", config)
+    connection = Fields(config.take("LDAP")).ignore(*_UNUSED).convert(_CREDENTIAL_TYPES.get, "credential_type")
+    connection.copy_if_set(*_CONNECTION, client_tls_cert="ClientTLSCert", client_tls_key="ClientTLSKey")
+    config.copy_if_set("password_policy", "length", "skip_static_role_import_rotation")
+    return {**config.finish(), **connection.finish()}
+
+
+def _convert_role(role: Fields) -> dict[str, Any]:
+    role.copy("creation_ldif", "deletion_ldif", "rollback_ldif", "username_template").ignore("name")
+    return role.seconds("default_ttl", "max_ttl").finish()
+
+
+def _convert_library(scope: Scope, library: Fields) -> dict[str, Any]:
+    checked_out = {}
+    for account in library.take("service_account_names"):
+        status = scope.records.json(f"checkout/{account}")
+        if not status["is_available"]:
+            checked_out[account] = status.get("borrower_entity_id", "")
+    library.copy("service_account_names", "disable_check_in_enforcement").seconds("ttl", "max_ttl")
+    return {**library.finish(), "checked_out": checked_out}
+
+
+def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:  # noqa: ARG001
+    """Return the account of a check-out's lease, or the template that deletes a dynamic account."""
+    if "service_account_name" in secret:
+        return {"service_account_name": secret["service_account_name"]}
+    return {"deletion_ldif": secret["deletion_ldif"], "template_data": secret["template_data"]}

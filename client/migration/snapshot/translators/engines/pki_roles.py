@@ -1,0 +1,47 @@
+"""Converts a stored PKI role. Vault upgrades old roles when it reads them, so a snapshot can hold any past layout."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.fields import Fields, to_seconds
+from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration
+
+_FLAGS = """
+    allow_localhost allowed_domains_template allow_token_displayname allow_subdomains allow_glob_domains allow_any_name
+    enforce_hostnames allow_ip_sans allowed_uri_sans_template server_flag client_flag code_signing_flag
+    email_protection_flag use_csr_common_name use_csr_sans use_pss no_store require_cn
+    basic_constraints_valid_for_non_ca
+""".split()  # noqa: SIM905
+"""The flags that are false if they are not stored, even where the default for a new role is true."""
+
+_COPIED = """
+    key_type key_bits signature_bits country locality province street_address postal_code cn_validations not_after
+    allowed_other_sans allowed_serial_numbers allowed_user_ids allowed_uri_sans policy_identifiers ext_key_usage_oids
+    serial_number_source
+""".split()  # noqa: SIM905
+
+_NOT_BEFORE_S = 30
+"""The backdating that Vault applies if a role's not_before_duration is 0."""
+
+
+def convert_role(role: Fields) -> dict[str, Any]:
+    """Return the parameters of a role. Raises Unsupported."""
+    role.copy_if_set(*_COPIED, issuer_ref="issuer", ext_key_usage="extended_key_usage_list").ignore("no_store_metadata")
+    parameters: dict[str, Any] = {name: role.take(name, default=False) for name in _FLAGS}
+    parameters |= {name: role.take(name, default=True) for name in ("allow_wildcard_certificates", "generate_lease")}
+    parameters["allow_bare_domains"] = any([role.take("allow_bare_domains"), role.take("allow_base_domain")])
+    for name in ("allowed_domains", "key_usage", "ou", "organization"):
+        current, old = role.take(f"{name}_list", []), role.take(name, "")
+        parameters[name] = [item.strip() for item in old.split(",")] if old else current
+    if base_domain := role.take("allowed_base_domain"):
+        parameters["allowed_domains"] = [*parameters["allowed_domains"], base_domain]
+    for name, oldest in (("ttl", "lease"), ("max_ttl", "lease_max")):
+        old, older = role.take(name, ""), role.take(oldest, "")
+        parameters[name] = to_seconds(role.take(f"{name}_duration", 0)) or parse_duration(old or older)
+    parameters["not_before_duration"] = to_seconds(role.take("not_before_duration", 0)) or _NOT_BEFORE_S
+    for name in ("not_before_bound", "not_after_bound"):
+        if role.take(name, "") not in ("", "permit"):
+            raise Unsupported(f"Holdfast cannot enforce OpenBao's {name}")
+    return {**role.finish(), **parameters}

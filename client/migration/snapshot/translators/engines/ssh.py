@@ -1,0 +1,82 @@
+"""Translates the SSH engine: the CA, the roles, and the one-time passwords, which are imported with their leases."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Any
+
+from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.fields import Fields, to_seconds
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration, translate_roles
+
+_CA, _ROLE = "ssh CA", "ssh role"
+
+_COPIED = """
+    key_type default_user default_user_template allowed_users allowed_users_template allowed_domains
+    allowed_domains_template allow_user_certificates allow_host_certificates allow_bare_domains allow_subdomains
+    allow_user_key_ids allow_empty_principals key_id_format allowed_critical_options default_critical_options
+    allowed_extensions default_extensions default_extensions_template algorithm_signer cidr_list exclude_cidr_list port
+""".split()  # noqa: SIM905
+
+_NOT_BEFORE_SINCE_VERSION, _NOT_BEFORE_S = 3, 30
+"""The first role version that stores not_before_duration, and the value that earlier versions use."""
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the steps for an SSH mount."""
+    scope.records.ignore("config/ca_public_key", "public_key", "config/legacyMigrationBundleLog", "salt", "otp/")
+    default_issuer: tuple[str, ...] = ()
+    with scope.translating(_CA, "config/ca"):
+        private_key, default_issuer = _read_ca(scope)
+        if private_key:
+            yield scope.step(_CA, "config/ca", "import/ca", {"private_key": private_key})
+    yield from translate_roles(scope, _ROLE, "roles", "roles", partial(_convert_role, default_issuer))
+    with scope.translating("ssh configuration", "config/zeroaddress"):
+        names = (scope.records.optional_json("config/zeroaddress") or {}).get("roles") or ()
+        if roles := [name for name in names if f"roles/{name}" in scope.records and not scope.has_failed(_ROLE, name)]:
+            yield scope.step("ssh configuration", "config/zeroaddress", "config/zeroaddress", {"roles": roles})
+
+
+def _read_ca(scope: Scope) -> tuple[str, tuple[str, ...]]:
+    """Return the CA's private key, or "" if there is no CA, and the ID and name that OpenBao's roles know it by."""
+    records = scope.records
+    if (issuers := records.optional_json("config/issuers")) is None:
+        if "config/ca_private_key" in records:
+            records.ignore("config/ca_bundle")
+            return records.json("config/ca_private_key")["key"], ()
+        return (records.optional_json("config/ca_bundle") or {}).get("certificate", ""), ()
+    records.ignore("config/ca_private_key", "config/ca_bundle")  # OpenBao has converted it to an issuer
+    private_key, references = "", tuple[str, ...]()
+    for issuer_id in records.names("config/issuer/"):
+        issuer = records.json(f"config/issuer/{issuer_id}")
+        if issuer_id == issuers.get("default"):
+            private_key, references = issuer["private_key"], (issuer_id, issuer.get("name", ""))
+        else:
+            scope.leave_out(_CA, issuer.get("name") or issuer_id, "an SSH mount has one CA: only the default is used")
+    return private_key, references
+
+
+def _convert_role(default_issuer: tuple[str, ...], role: Fields) -> dict[str, Any]:
+    if role.take("key_type") not in ("ca", "otp"):
+        raise Unsupported("dynamic SSH keys are not supported: use a role with key_type ca or otp")
+    if role.take("issuer_ref", "") not in ("", "default", *default_issuer):
+        raise Unsupported("the role does not use the mount's default CA, which is the only one that is imported")
+    if role.take("algorithm_signer") == "ssh-rsa":
+        raise Unsupported("Holdfast does not sign with SHA-1: set algorithm_signer to rsa-sha2-256")
+    role.copy_if_set(*_COPIED).convert(parse_duration, "ttl", "max_ttl")
+    lengths = role.take("allowed_user_key_types_lengths") or role.take("allowed_user_key_lengths", {})
+    not_before_s = to_seconds(role.take("not_before_duration", 0))
+    if role.take("role_version", 0) < _NOT_BEFORE_SINCE_VERSION:
+        not_before_s = _NOT_BEFORE_S
+    return {**role.finish(), "allowed_user_key_lengths": lengths, "not_before_duration": not_before_s}
+
+
+def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a lease's one-time password, with its server and user unless it has been used."""
+    records = scope.records.peek
+    digest = hashlib.sha256(records.read("salt") + secret["otp"].encode()).hexdigest()
+    unused = Fields(records.optional_json(f"otp/{digest}") or {})
+    return {"otp": secret["otp"], **unused.copy("ip", "username", "role_name").finish()}

@@ -1,0 +1,82 @@
+"""Translates the transit engine: each key with all its versions, in the format of a transit backup."""
+
+from __future__ import annotations
+
+import base64
+import secrets
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from holdfast.client.migration.snapshot.fields import Fields, parse_time
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators.engines.objects import translate_config
+from holdfast.common import json_codec
+
+_KIND = "transit key"
+_WRAPPING_KEY = "import/wrapping-key"
+
+_KEY_TYPES = frozenset((*range(10), 11))
+"""The numbers of the key types of Vault's community edition. 10 is a managed key, whose material is in an HSM."""
+
+_HKDF = 1
+
+_SETTINGS: Mapping[str, Any] = {
+    **dict.fromkeys(("type", "key_size", "kdf", "convergent_version", "auto_rotate_period"), 0),
+    **dict.fromkeys(("latest_version", "min_encryption_version", "min_available_version"), 0),
+    **dict.fromkeys(("derived", "convergent_encryption", "exportable", "allow_plaintext_backup"), False),
+    **dict.fromkeys(("deletion_allowed", "Imported", "AllowImportedKeyRotation"), False),
+    "name": "",
+    "backup_info": None,
+}
+"""The settings of a key, with the values that they have if an older Vault did not store them."""
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the steps for a transit mount."""
+    yield from translate_config(
+        scope,
+        "transit configuration",
+        "config/keys",
+        "config/keys",
+        lambda config: config.copy("disable_upsert").finish(),
+        restriction=True,
+    )
+    if scope.has_failed("transit configuration", "config/keys"):
+        yield scope.step("transit configuration", "config/keys", "config/keys", {"disable_upsert": True}, counted=False)
+    yield from translate_config(
+        scope, "transit configuration", "config/cache", "cache-config", lambda config: config.copy("size").finish()
+    )
+    for name in scope.records.names("policy/"):
+        with scope.translating(_KIND, name):
+            yield from _translate_key(scope, name)
+
+
+def _translate_key(scope: Scope, name: str) -> Iterator[Step]:
+    stored = Fields(scope.records.json(f"policy/{name}"))
+    archive = (scope.records.optional_json(f"archive/{name}") or {}).get("keys") or ()
+    policy = {setting: stored.take(setting, default) for setting, default in _SETTINGS.items()}
+    if policy["type"] not in _KEY_TYPES:
+        scope.leave_out(_KIND, name, "Holdfast does not support this type of key, such as managed, CMAC or hybrid keys")
+        return
+    if policy["derived"] and policy["kdf"] != _HKDF:
+        scope.leave_out(_KIND, name, "the key uses the key derivation of Vault 0.6.1: encrypt its data with a new key")
+        return
+    policy["min_decryption_version"] = max(1, stored.take("min_decryption_version", 1))
+    versions = dict(enumerate(archive, policy["min_available_version"]))
+    versions |= {int(number): entry for number, entry in stored.take("keys", {}).items()}
+    policy["keys"] = {str(number): _convert_version(entry) for number, entry in versions.items() if number}
+    restore_info = stored.take("restore_info")
+    stored.ignore("archive_version", "archive_min_version").finish()
+    backup = json_codec.dumps({"policy": policy, "archived_keys": {"keys": []}})
+    data = {"backup": base64.b64encode(backup.encode()).decode(), "restore_info": restore_info}
+    path = "import/wrapping-key" if name == _WRAPPING_KEY else f"import/keys/{name}"
+    yield scope.step(_KIND, name, path, data, concurrent=True)
+
+
+def _convert_version(entry: Mapping[str, Any]) -> dict[str, Any]:
+    """Add the fields that early versions of Vault did not store. A version without an HMAC key has made no HMACs."""
+    created = parse_time(entry.get("time")) or datetime.fromtimestamp(entry.get("creation_time", 0), UTC)
+    hmac_key = entry.get("hmac_key") or base64.b64encode(secrets.token_bytes(32)).decode()
+    fields = {name: value for name, value in entry.items() if value is not None}
+    return {**fields, "time": created.isoformat(), "hmac_key": hmac_key}
