@@ -67,7 +67,7 @@ def api(running: Running) -> Iterator[Api]:
 
 @pytest.fixture
 def ui(browser: BrowserContext, running: Running) -> Iterator[Ui]:
-    """A new tab. The test fails if the tab recorded a problem, or stored anything but the theme in localStorage."""
+    """A new tab. The test fails if the tab recorded a problem, or stored anything but preferences in localStorage."""
     with browser.new_page() as page:
         tab = Ui(page, running)
         yield tab
@@ -75,5 +75,5 @@ def ui(browser: BrowserContext, running: Running) -> Iterator[Ui]:
             stored = page.evaluate(
                 "() => { const keys = Object.keys(localStorage); localStorage.clear(); return keys }"
             )
-            assert set(stored) <= {"holdfast.theme"}
+            assert set(stored) <= {"holdfast.theme", "holdfast.login"}
     assert not tab.problems

@@ -3,6 +3,7 @@ import { currentNamespace, encodePath, type Query } from "../app/router";
 import { session } from "../app/session";
 import { isJsonObject, type JsonObject, parseJson, stringifyJson } from "../lib/json";
 import { Store } from "../lib/store";
+import { askUser } from "./challenge";
 
 const TIMEOUT_MS = 60_000;
 
@@ -51,6 +52,7 @@ export interface Options {
   /** Replaces the session's token; "" sends no token. */
   token?: string;
   headers?: Record<string, string>;
+  /** A request with a signal loads a screen. Only other requests ask the user for an MFA code or for approval. */
   signal?: AbortSignal;
   timeoutMs?: number;
 }
@@ -122,12 +124,57 @@ export async function errorOf(response: Response, path: string): Promise<ApiErro
   return new ApiError(response.status, errors || fallback, path, body);
 }
 
+/** Return the MFA method whose code a denied request lacks. The API has no error codes, so this reads the message. */
+function missingMfaMethod(error: unknown): string | undefined {
+  return isDenied(error) ? /-mfa=(.+):CODE/.exec(messageOf(error))?.[1] : undefined;
+}
+
+/** Return whether a request failed only for lack of an MFA code or an approval. */
+export const needsChallenge = (error: unknown): boolean =>
+  error instanceof ApprovalRequired || Boolean(missingMfaMethod(error));
+
 /** Send a request and return the whole response body; `{}` if there is none. Throws ApiError. */
 export async function request<T = Envelope<JsonObject>>(
   method: string,
   path: string,
   options: Options = {},
 ): Promise<T> {
+  const body = await requestWithMfa<T & Partial<Envelope<unknown>>>(method, path, options);
+  const wrapInfo = body.wrap_info;
+  if (!wrapInfo || options.headers?.["X-Vault-Wrap-TTL"] || path.startsWith("sys/wrapping/")) return body;
+  // A wrapping token that was not asked for means that a control group holds the request.
+  const refusal = new ApprovalRequired(path, wrapInfo);
+  if (options.signal) throw refusal;
+  const unwrap = () => requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token } });
+  return askUser({ kind: "approval", wrapInfo }, path, unwrap, refusal);
+}
+
+async function requestWithMfa<T>(method: string, path: string, options: Options): Promise<T> {
+  const codes = new Map<string, string>();
+  const attempt = () => {
+    const mfa = [...codes].map(([name, code]) => `${name}:${code}`).join(",");
+    const headers = mfa ? { ...options.headers, "X-Vault-MFA": mfa } : options.headers;
+    return requestOnce<T>(method, path, { ...options, headers }).then(
+      (body) => ({ body, error: undefined }),
+      (error: ApiError) => {
+        if (missingMfaMethod(error) && !options.signal) return { body: undefined, error };
+        throw error;
+      },
+    );
+  };
+  let result = await attempt();
+  while (result.error) {
+    const name = missingMfaMethod(result.error) as string;
+    const withCode = (code: string) => {
+      codes.set(name, code);
+      return attempt();
+    };
+    result = await askUser({ kind: "mfa", method: name }, path, withCode, result.error);
+  }
+  return result.body as T;
+}
+
+async function requestOnce<T>(method: string, path: string, options: Options): Promise<T> {
   const response = await send(method, path, options);
   if (!response.ok) {
     const error = await errorOf(response, path);
@@ -140,9 +187,7 @@ export async function request<T = Envelope<JsonObject>>(
 }
 
 async function requestData<T>(method: string, path: string, options?: Options): Promise<T> {
-  const { data, wrap_info } = await request<Envelope<T>>(method, path, options);
-  if (wrap_info) throw new ApprovalRequired(path, wrap_info);
-  return data;
+  return (await request<Envelope<T>>(method, path, options)).data;
 }
 
 /** Each method returns the response's `data`. Use `request` for `auth`, `wrap_info`, leases and warnings. */

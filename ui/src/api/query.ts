@@ -1,4 +1,5 @@
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { session } from "../app/session";
 import { api } from "./client";
 
 export interface QueryState<T> {
@@ -59,7 +60,10 @@ export type Capability = "create" | "read" | "update" | "patch" | "delete" | "li
  */
 export function useCapabilities(paths: string[]): (path: string, ...anyOf: Capability[]) => boolean {
   const { data } = useQuery(
-    (signal) => api.write<Record<string, string[]>>("sys/capabilities-self", { paths }, { signal }),
+    async (signal) =>
+      session.value?.limitedUses
+        ? undefined
+        : api.write<Record<string, string[]>>("sys/capabilities-self", { paths }, { signal }),
     [paths.join("\n")],
   );
   return (path, ...anyOf) => {

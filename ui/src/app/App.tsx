@@ -1,26 +1,138 @@
-import { SearchX } from "lucide";
-import { Empty, Page, Toasts } from "../components";
-import { currentNamespace, matchRoute, useLocation } from "./router";
+/** Selects what to show: initialization, unsealing, the login or a screen. */
+import { LogIn, SearchX } from "lucide";
+import { useLayoutEffect } from "preact/hooks";
+import { grantsAnythingUnder, readGrants } from "../api/access";
+import { useQuery } from "../api/query";
+import { Alert, Card, Empty, ErrorState, LinkButton, Loading, Page, Toasts } from "../components";
+import { useStore } from "../lib/store";
+import { EntryPage } from "../screens/entry/EntryPage";
+import { Initialize, newKeys, SaveKeys } from "../screens/entry/Initialize";
+import { Login } from "../screens/entry/Login";
+import { Unseal } from "../screens/entry/Unseal";
+import { AccountButton } from "./Account";
+import { ChallengeDialog } from "./ChallengeDialog";
+import { idleWarning } from "./lifecycle";
+import { NamespaceButton } from "./Namespaces";
+import { PaletteButton } from "./Palette";
+import { currentNamespace, hasUnsavedChanges, href, matchRoute, navigate, useLocation } from "./router";
 import { Shell } from "./Shell";
+import { seal } from "./seal";
 import { sections } from "./sections";
+import { useSession } from "./session";
 
+const HOME = "/secrets";
 const routes = sections.flatMap((section) => section.routes);
 
 export function App() {
-  const { path } = useLocation();
-  const match = matchRoute(routes, path);
   return (
     <>
-      <Shell sections={sections}>
-        {match ? (
-          <match.route.component key={`${currentNamespace()} ${path}`} params={match.params} />
-        ) : (
-          <Page title="Page not found">
-            <Empty icon={SearchX} title="No page has this address" />
-          </Page>
-        )}
-      </Shell>
+      <Gate />
       <Toasts />
     </>
+  );
+}
+
+function Gate() {
+  const { status, error } = useStore(seal);
+  const keys = useStore(newKeys);
+  const session = useSession();
+  const isPublic = matchRoute(routes, useLocation().path)?.route.public;
+
+  if (keys) return <SaveKeys keys={keys} />;
+  if (!isPublic) {
+    if (!status) return <EntryPage title="Connecting">{error ? <ErrorState error={error} /> : <Loading />}</EntryPage>;
+    if (!status.initialized) return <Initialize status={status} />;
+    if (status.sealed && !(session && hasUnsavedChanges())) return <Unseal status={status} />;
+    if (!session) return <Login />;
+  }
+  return <Workspace key={session?.token} />;
+}
+
+function Workspace() {
+  const { path } = useLocation();
+  const session = useSession();
+  const sealed = useStore(seal).status?.sealed;
+  const namespace = currentNamespace();
+  const usable = session && !sealed;
+  const grants = useQuery(async (signal) => (usable ? readGrants(signal) : undefined), [namespace, !usable]).data;
+  const offered = sections.filter(({ needs, routes }) =>
+    usable
+      ? !needs || (grants && needs.some((prefix) => grantsAnythingUnder(grants, prefix)))
+      : routes.some((route) => route.public),
+  );
+
+  const atHome = path === "/" || path === "/login" || path.startsWith("/vault/");
+  useLayoutEffect(() => {
+    if (atHome) navigate(href(HOME), { replace: true });
+  }, [atHome]);
+
+  const match = matchRoute(routes, path);
+  return (
+    <Shell
+      sections={offered}
+      start={
+        usable && (
+          <>
+            <NamespaceButton />
+            <PaletteButton sections={offered} />
+          </>
+        )
+      }
+      end={
+        session ? (
+          <AccountButton />
+        ) : (
+          <LinkButton to="/" icon={LogIn}>
+            {sealed ? "Unseal" : "Log in"}
+          </LinkButton>
+        )
+      }
+    >
+      <Banners />
+      {match ? (
+        <match.route.component
+          key={`${namespace} ${match.route.keepMounted ? match.route.pattern : path}`}
+          params={match.params}
+        />
+      ) : (
+        !atHome && (
+          <Page title="Page not found">
+            <Card>
+              <Empty
+                icon={SearchX}
+                title="No page has this address"
+                action={<LinkButton to={HOME}>Go to secrets</LinkButton>}
+              />
+            </Card>
+          </Page>
+        )
+      )}
+      <ChallengeDialog />
+    </Shell>
+  );
+}
+
+function Banners() {
+  const { status, error } = useStore(seal);
+  const idle = useStore(idleWarning);
+  return (
+    <div class="banners stack">
+      {idle && (
+        <Alert tone="warning">You will be logged out in a minute. Press a key or click to stay logged in.</Alert>
+      )}
+      {error ? (
+        <Alert tone="warning">The node is not responding. This page keeps trying to reconnect.</Alert>
+      ) : (
+        status?.sealed &&
+        hasUnsavedChanges() && (
+          <Alert tone="warning">
+            This node is sealed. Your changes stay on this page; save them once the node is unsealed.
+          </Alert>
+        )
+      )}
+      {useSession()?.limitedUses && (
+        <Alert>Your token has a use limit, and every page that you open consumes uses.</Alert>
+      )}
+    </div>
   );
 }

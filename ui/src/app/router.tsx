@@ -14,6 +14,8 @@ export interface Route {
   component: ComponentType<{ params: Params }>;
   /** Whether the screen also opens without a token and on a sealed node. */
   public?: boolean;
+  /** Whether the screen keeps its state when only its parameters change. */
+  keepMounted?: boolean;
 }
 
 export interface Location {
@@ -50,6 +52,8 @@ export function href(path: string, query: Query = {}): string {
 
 let unsavedForms = 0;
 let shownUrl = location.href;
+
+export const hasUnsavedChanges = (): boolean => unsavedForms > 0;
 
 export function confirmLeaving(): boolean {
   return unsavedForms === 0 || window.confirm("Leave this page and discard your unsaved changes?");

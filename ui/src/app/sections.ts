@@ -1,4 +1,5 @@
+import { secretSections } from "../screens/secrets";
 import type { Section } from "./section";
 
 /** The navigation, in order. */
-export const sections: Section[] = [];
+export const sections: Section[] = [...secretSections];

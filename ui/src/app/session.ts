@@ -8,8 +8,13 @@ export interface Session {
   displayName: string;
   /** The namespace of the login. */
   namespace: string;
-  /** Whether the UI obtained the token by logging in. A token that the user pasted is not revoked at logout. */
+  /** Whether the UI obtained the token by logging in. A token that the user pasted is not renewed or revoked. */
   issued: boolean;
+  /** Whether each request consumes one of the token's uses. Screens then omit optional requests. */
+  limitedUses?: boolean;
+  /** When the token expires and when to renew it, in milliseconds since the epoch. */
+  expiresAt?: number;
+  renewAt?: number;
 }
 
 export const session = new Store<Session | null>(JSON.parse(sessionStorage.getItem(KEY) ?? "null"));

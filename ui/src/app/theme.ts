@@ -1,4 +1,4 @@
-/** The color theme: the system's, unless the user chose one. This preference is all that localStorage holds. */
+/** The color theme: the system's, unless the user chose one. */
 import { Store } from "../lib/store";
 
 const KEY = "holdfast.theme";

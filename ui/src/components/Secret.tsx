@@ -6,7 +6,7 @@ import { Button } from "./Button";
 /** Text, or a function that fetches it only when the user asks. */
 export type LazyText = string | (() => Promise<string>);
 
-const REVEAL_MS = 60_000;
+export const REVEAL_MS = 60_000;
 
 const resolve = async (text: LazyText): Promise<string> => (typeof text === "string" ? text : text());
 

@@ -1,0 +1,195 @@
+/** Starts, renews and ends the session, and shares it with the other tabs of this origin. */
+import { ApiError, api, isDenied, lastFailure, request } from "../api/client";
+import { clearToasts } from "../components";
+import { Store } from "../lib/store";
+import { currentNamespace } from "./router";
+import { type Session, session } from "./session";
+
+export const IDLE_MINUTES = 15;
+const IDLE_MS = IDLE_MINUTES * 60_000;
+const IDLE_WARNING_MS = 60_000;
+const RENEW_RETRY_MS = 30_000;
+const ACTIVITY_KEY = "holdfast.activity";
+
+/** The `auth` of a login or renewal response. */
+export interface Auth {
+  client_token: string;
+  lease_duration: number;
+  renewable: boolean;
+  num_uses?: number;
+  metadata?: Record<string, string> | null;
+}
+
+export interface TokenInfo {
+  accessor: string;
+  display_name: string;
+  policies: string[];
+  identity_policies?: string[] | null;
+  expire_time: string | null;
+  ttl: number;
+  num_uses: number;
+}
+
+type TabMessage =
+  | { kind: "ask" }
+  | { kind: "offer"; session: Session; activeAt: number }
+  | { kind: "end"; token: string; reason: string };
+
+/** Why the last session ended, for the login screen. */
+export const logoutReason = new Store("");
+export const idleWarning = new Store(false);
+
+const tabs = new BroadcastChannel("holdfast.session");
+const tell = (message: TabMessage) => tabs.postMessage(message);
+let activeAt = Number(sessionStorage.getItem(ACTIVITY_KEY) ?? Date.now());
+
+function setActiveAt(time: number): void {
+  activeAt = time;
+  sessionStorage.setItem(ACTIVITY_KEY, String(time));
+  idleWarning.set(false);
+}
+
+function offerSession(): void {
+  if (session.value) tell({ kind: "offer", session: session.value, activeAt });
+}
+
+function start(started: Session): void {
+  setActiveAt(Date.now());
+  logoutReason.set("");
+  session.set(started);
+}
+
+function lifetimeOf(ttlSeconds: number, renewable: boolean): Pick<Session, "expiresAt" | "renewAt"> {
+  const at = (fraction: number) => Date.now() + ttlSeconds * 1000 * fraction;
+  return { expiresAt: ttlSeconds ? at(1) : undefined, renewAt: ttlSeconds && renewable ? at(0.5) : undefined };
+}
+
+const isInvalidToken = (error: unknown) => isDenied(error) && /invalid token/.test((error as ApiError).message);
+
+/** Start a session with a token that the user already has. Throws ApiError. */
+export async function logInWithToken(token: string): Promise<void> {
+  let info: TokenInfo | undefined;
+  try {
+    info = await api.read<TokenInfo>("auth/token/lookup-self", { token });
+  } catch (error) {
+    if (isInvalidToken(error)) throw new ApiError(403, "This token is not valid here, or it has expired.");
+    if (!isDenied(error)) throw error; // a valid token without the default policy cannot look itself up
+  }
+  start({
+    token,
+    displayName: info?.display_name || "token",
+    namespace: currentNamespace(),
+    issued: false,
+    limitedUses: Boolean(info?.num_uses),
+    ...lifetimeOf(info?.ttl ?? 0, false),
+  });
+}
+
+/** Start a session with the response to a login. */
+export function logInWithAuth(auth: Auth): void {
+  start({
+    token: auth.client_token,
+    displayName: auth.metadata?.username ?? auth.metadata?.email ?? auth.metadata?.role ?? "Account",
+    namespace: currentNamespace(),
+    issued: true,
+    limitedUses: Boolean(auth.num_uses),
+    ...lifetimeOf(auth.lease_duration, auth.renewable && !auth.num_uses),
+  });
+}
+
+function forget(reason: string): void {
+  logoutReason.set(reason);
+  idleWarning.set(false);
+  clearToasts();
+  session.set(null);
+}
+
+/** End the session in every tab, and revoke the token if the UI obtained it. */
+export async function logOut(reason = "", { revoke = true } = {}): Promise<void> {
+  if (!session.value) return;
+  const { token, namespace, issued } = session.value;
+  forget(reason);
+  tell({ kind: "end", token, reason });
+  if (!issued || !revoke) return;
+  try {
+    await api.write("auth/token/revoke-self", {}, { token, namespace });
+  } catch (error) {
+    if (!isInvalidToken(error) && !session.value) {
+      logoutReason.set(`${reason} Your token could not be revoked, and remains valid until it expires.`.trim());
+    }
+  }
+}
+
+async function renew(current: Session): Promise<void> {
+  const { token, namespace } = current;
+  session.set({ ...current, renewAt: Date.now() + RENEW_RETRY_MS });
+  let lifetime: Pick<Session, "expiresAt" | "renewAt">;
+  try {
+    const { auth } = await request<{ auth: Auth }>("POST", "auth/token/renew-self", { token, namespace, body: {} });
+    lifetime = lifetimeOf(auth.lease_duration || 1, auth.renewable);
+  } catch (error) {
+    if (!isDenied(error)) return; // tried again after RENEW_RETRY_MS
+    lifetime = { renewAt: undefined };
+  }
+  if (session.value?.token !== token) return;
+  session.set({ ...session.value, ...lifetime });
+  offerSession();
+}
+
+/** Compare deadlines with the wall clock, because timers stop while the computer sleeps. */
+function checkDeadlines(): void {
+  const current = session.value;
+  if (!current) return;
+  const now = Date.now();
+  if (now - activeAt >= IDLE_MS) {
+    void logOut(`You were logged out after ${IDLE_MINUTES} minutes without activity.`);
+  } else if (current.expiresAt && now >= current.expiresAt) {
+    void logOut("Your token has expired.");
+  } else {
+    if (now - activeAt >= IDLE_MS - IDLE_WARNING_MS && !idleWarning.value) idleWarning.set(true);
+    if (current.renewAt && now >= current.renewAt) void renew(current);
+  }
+}
+
+function recordActivity(): void {
+  if (!session.value || Date.now() - activeAt < 1000) return;
+  checkDeadlines();
+  if (!session.value) return;
+  setActiveAt(Date.now());
+  offerSession();
+}
+
+/** Log out if the token was revoked. A request in another namespace also reports an invalid token, so ask again. */
+async function checkToken(): Promise<void> {
+  if (!session.value || !isInvalidToken(lastFailure.value)) return;
+  const { token, namespace } = session.value;
+  const error = await api.read("auth/token/lookup-self", { token, namespace }).catch((failure: unknown) => failure);
+  if (isInvalidToken(error) && session.value?.token === token) {
+    await logOut("Your token has expired or was revoked.", { revoke: false });
+  }
+}
+
+export function watchSession(): void {
+  checkDeadlines();
+  setInterval(checkDeadlines, 1000);
+  for (const type of ["pointerdown", "keydown", "wheel", "input"]) {
+    addEventListener(type, recordActivity, { capture: true, passive: true });
+  }
+  lastFailure.subscribe(checkToken);
+
+  let asking = !session.value;
+  tabs.onmessage = ({ data: message }: MessageEvent<TabMessage>) => {
+    const token = session.value?.token;
+    if (message.kind === "ask") {
+      checkDeadlines();
+      offerSession();
+    } else if (message.kind === "end") {
+      if (message.token === token) forget(message.reason);
+    } else if (token ? message.session.token === token : asking) {
+      asking = false;
+      setActiveAt(token ? Math.max(activeAt, message.activeAt) : message.activeAt);
+      session.set(message.session);
+    }
+  };
+  if (asking) tell({ kind: "ask" });
+}

@@ -1,0 +1,100 @@
+import { Download } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { request } from "../../api/client";
+import { useUnsavedWarning } from "../../app/router";
+import { refreshSeal, type SealStatus } from "../../app/seal";
+import { Alert, Button, Checkbox, Details, Form, MaskedValue, TextField } from "../../components";
+import { download } from "../../lib/download";
+import { Store } from "../../lib/store";
+import { EntryPage } from "./EntryPage";
+
+interface Keys {
+  keys: string[];
+  root_token: string;
+}
+
+/** The result of initializing, until the user confirms having saved it. It exists only in memory. */
+export const newKeys = new Store<Keys | null>(null);
+
+export function Initialize({ status }: { status: SealStatus }) {
+  const [shares, setShares] = useState("5");
+  const [threshold, setThreshold] = useState("3");
+  const initialize = async () => {
+    const body = { secret_shares: Number(shares), secret_threshold: Number(threshold) };
+    newKeys.set(await request<Keys>("POST", "sys/init", { body, token: "", namespace: "" }));
+  };
+  return (
+    <EntryPage
+      title="Initialize the cluster"
+      description="Holdfast creates the key that protects all data, and splits that key into shares. This happens once."
+    >
+      {status.role === "joining" && (
+        <Alert tone="warning" title="Do not initialize a node that should join an existing cluster">
+          {status.next_step}
+        </Alert>
+      )}
+      <Form onSubmit={initialize} submitLabel="Initialize">
+        <TextField
+          label="Key shares"
+          type="number"
+          value={shares}
+          onChange={setShares}
+          hint="One for each key holder."
+          required
+          autoFocus
+        />
+        <TextField
+          label="Threshold"
+          type="number"
+          value={threshold}
+          onChange={setThreshold}
+          hint="How many shares unseal a node."
+          required
+        />
+      </Form>
+    </EntryPage>
+  );
+}
+
+export function SaveKeys({ keys }: { keys: Keys }) {
+  const [saved, setSaved] = useState(false);
+  useUnsavedWarning(true);
+  const itemOf = (label: string, value: string): [string, ComponentChildren] => [
+    label,
+    <div class="row" key={label}>
+      <div class="grow">
+        <MaskedValue value={value} label={label.toLowerCase()} />
+      </div>
+      <Button
+        small
+        variant="ghost"
+        icon={Download}
+        label={`Download ${label.toLowerCase()}`}
+        onClick={() => download(`holdfast-${label.toLowerCase().replace(" ", "-")}.txt`, `${value}\n`)}
+      />
+    </div>,
+  ];
+  const finish = async () => {
+    await refreshSeal();
+    newKeys.set(null);
+  };
+  return (
+    <EntryPage title="Save the keys" wide>
+      <Alert tone="warning" title="These keys are shown only once">
+        Give each share to a different person. Without enough shares, nobody can recover the data.
+      </Alert>
+      <div class="key-list">
+        <Details
+          items={[
+            ...keys.keys.map((key, index) => itemOf(`Share ${index + 1}`, key)),
+            itemOf("Root token", keys.root_token),
+          ]}
+        />
+      </div>
+      <Form onSubmit={finish} submitLabel="Continue" disabled={!saved}>
+        <Checkbox label="I have saved the shares and the root token" value={saved} onChange={setSaved} />
+      </Form>
+    </EntryPage>
+  );
+}

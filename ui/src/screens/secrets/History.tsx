@@ -1,0 +1,193 @@
+import { Flame, GitCompareArrows, History as HistoryIcon, Trash2, Undo2 } from "lucide";
+import { useState } from "preact/hooks";
+import { useQuery } from "../../api/query";
+import { Link } from "../../app/router";
+import {
+  Async,
+  Badge,
+  Button,
+  Card,
+  ConfirmDialog,
+  Dialog,
+  Empty,
+  LinkButton,
+  Select,
+  Table,
+  Time,
+  toast,
+} from "../../components";
+import { Diff } from "./Diff";
+import { compare } from "./draft";
+import {
+  announceChange,
+  changeVersions,
+  fullPath,
+  type Item,
+  type Metadata,
+  readContents,
+  stateOf,
+  urlOf,
+  type Version,
+  writeContents,
+} from "./kv";
+import type { Can } from "./Secret";
+
+export function History({ secret, metadata, can }: { secret: Item; metadata: Metadata; can: Can }) {
+  const [dialog, setDialog] = useState<{ action: "compare" | "rollback" | "delete" | "destroy"; version: number }>();
+  const close = () => setDialog(undefined);
+  const current = metadata.current_version;
+  const versions = metadata.versions.toReversed();
+  const readable = versions.filter((entry) => stateOf(entry) === "active").map((entry) => entry.version);
+
+  const actionsOf = (entry: Version) => {
+    const { version } = entry;
+    const state = stateOf(entry);
+    const reads = state === "active" && can("data", "read");
+    const open = (action: NonNullable<typeof dialog>["action"]) => () => setDialog({ action, version });
+    return (
+      <>
+        {reads && readable.length > 1 && (
+          <Button
+            small
+            variant="ghost"
+            icon={GitCompareArrows}
+            label={`Compare version ${version}`}
+            onClick={open("compare")}
+          />
+        )}
+        {reads && version !== current && can("data", "update") && (
+          <Button
+            small
+            variant="ghost"
+            icon={Undo2}
+            label={`Roll back to version ${version}`}
+            onClick={open("rollback")}
+          />
+        )}
+        {state === "active" && can("delete", "update") && (
+          <Button small variant="ghost" icon={Trash2} label={`Delete version ${version}`} onClick={open("delete")} />
+        )}
+        {state === "deleted" && can("undelete", "update") && (
+          <Button
+            small
+            label={`Undelete version ${version}`}
+            onClick={() => changeVersions(secret, "undelete", version)}
+          >
+            Undelete
+          </Button>
+        )}
+        {state !== "destroyed" && can("destroy", "update") && (
+          <Button small variant="ghost" icon={Flame} label={`Destroy version ${version}`} onClick={open("destroy")} />
+        )}
+      </>
+    );
+  };
+  const rollBack = async (version: number) => {
+    try {
+      await writeContents(secret, (await readContents(secret, version)).data, current);
+      toast(`Saved the data of version ${version} as a new version`);
+    } finally {
+      announceChange();
+    }
+  };
+  return (
+    <Card
+      flush
+      title="Versions"
+      actions={
+        <LinkButton small to="/restore" query={{ path: fullPath(secret) }} icon={HistoryIcon}>
+          Restore to a point in time
+        </LinkButton>
+      }
+    >
+      <Table
+        label="Versions"
+        rows={versions}
+        rowKey={(entry) => entry.version}
+        empty={<Empty title="This secret has no version yet" />}
+        columns={[
+          {
+            header: "Version",
+            cell: (entry) => (
+              <span class="row">
+                <Link to={urlOf(secret)} query={{ version: entry.version }}>
+                  Version {entry.version}
+                </Link>
+                {entry.version === current && <Badge tone="success">current</Badge>}
+                {stateOf(entry) !== "active" && (
+                  <Badge tone={entry.destroyed ? "danger" : "warning"}>{stateOf(entry)}</Badge>
+                )}
+              </span>
+            ),
+          },
+          { header: "Saved", secondary: true, cell: (entry) => <Time value={entry.created_time} absolute /> },
+          { header: "Actions", actions: true, cell: actionsOf },
+        ]}
+      />
+      {dialog?.action === "compare" && (
+        <CompareDialog secret={secret} readable={readable} version={dialog.version} onClose={close} />
+      )}
+      {dialog?.action === "rollback" && (
+        <ConfirmDialog
+          title={`Roll back to version ${dialog.version}?`}
+          confirmLabel="Roll back"
+          onConfirm={() => rollBack(dialog.version)}
+          onClose={close}
+        >
+          <p>Its data is saved as a new version, which applications then read.</p>
+        </ConfirmDialog>
+      )}
+      {dialog?.action === "delete" && (
+        <ConfirmDialog
+          title={`Delete version ${dialog.version}?`}
+          confirmLabel="Delete"
+          danger
+          onConfirm={() => changeVersions(secret, "delete", dialog.version)}
+          onClose={close}
+        >
+          <p>Applications can no longer read this version. You can undelete it later.</p>
+        </ConfirmDialog>
+      )}
+      {dialog?.action === "destroy" && (
+        <ConfirmDialog
+          title={`Destroy version ${dialog.version}?`}
+          confirmLabel="Destroy"
+          danger
+          typed="destroy"
+          onConfirm={() => changeVersions(secret, "destroy", dialog.version)}
+          onClose={close}
+        >
+          <p>The data of this version is removed permanently.</p>
+        </ConfirmDialog>
+      )}
+    </Card>
+  );
+}
+
+/** Compares two readable versions: at first, `version` and the one before it. `readable` is newest first. */
+function CompareDialog(props: { secret: Item; readable: number[]; version: number; onClose: () => void }) {
+  const { secret, readable, version, onClose } = props;
+  const index = Math.min(readable.indexOf(version), readable.length - 2);
+  const [newer, setNewer] = useState(String(readable[index]));
+  const [older, setOlder] = useState(String(readable[index + 1]));
+  const query = useQuery(async () => {
+    const before = await readContents(secret, Number(older));
+    return compare(before.data, (await readContents(secret, Number(newer))).data);
+  }, [older, newer]);
+  const options = readable.map((number) => ({ value: String(number), label: `Version ${number}` }));
+  return (
+    <Dialog title="Compare versions" wide onClose={onClose}>
+      <div class="grid">
+        <Select label="From" value={older} options={options} onChange={setOlder} />
+        <Select label="To" value={newer} options={options} onChange={setNewer} />
+      </div>
+      <Card flush>
+        <Async query={query}>
+          {(differences) => (
+            <Diff differences={differences} older={`From version ${older}`} newer={`To version ${newer}`} />
+          )}
+        </Async>
+      </Card>
+    </Dialog>
+  );
+}

@@ -1,0 +1,123 @@
+import { useEffect, useRef, useState } from "preact/hooks";
+import { api } from "../../api/client";
+import { href, navigate } from "../../app/router";
+import { Alert, Badge, Button, Card, Dialog, Empty, Form, Segmented, Table, TextField, toast } from "../../components";
+import { formatCount } from "../../lib/format";
+import { titleOf } from "./crumbs";
+import { announceChange, fullPath, type Item, isFolder } from "./kv";
+
+interface Result {
+  source: string;
+  destination: string;
+  status: "moved" | "copied" | "unchanged" | "failed";
+  error?: string;
+  notes?: string[];
+}
+
+/** Moves or copies a secret, or a folder after a preview. Closing the dialog stops a folder between two pages. */
+export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void }) {
+  const source = fullPath(item);
+  const folder = isFolder(item.path);
+  const [action, setAction] = useState<"Move" | "Copy">("Move");
+  const [text, setText] = useState(source);
+  const [run, setRun] = useState<{ request: string; preview: boolean; done: boolean; results: Result[] }>();
+  const closed = useRef(false);
+  useEffect(
+    () => () => {
+      closed.current = true;
+    },
+    [],
+  );
+
+  const typed = text.trim().replace(/^\/+/, "");
+  const destination = folder && !isFolder(typed) ? `${typed}/` : typed;
+  const request = `${action} ${destination}`;
+  const shown = run?.request === request ? run : undefined;
+  const preview = folder && (!shown || (shown.preview && !shown.done));
+  const verb = action === "Move" ? "moved" : "copied";
+
+  const submit = async () => {
+    let results: Result[] = [];
+    let after = "";
+    try {
+      do {
+        const page = await api.write<{ results: Result[]; next: string }>(`sys/kv/${action.toLowerCase()}`, {
+          source,
+          destination,
+          preview,
+          after,
+        });
+        results = results.concat(page.results);
+        after = page.next;
+        setRun({ request, preview, results, done: !after });
+      } while (after && !closed.current);
+    } finally {
+      if (!preview) announceChange();
+    }
+    if (preview || closed.current || results.some((result) => result.status === "failed")) return;
+    const notes = [...new Set(results.flatMap((result) => result.notes ?? []))];
+    toast([`${formatCount(results.length, "secret")} ${verb}.`, ...notes].join(" "));
+    onClose();
+    navigate(href(`/secrets/${folder ? destination : results[0]?.destination}`));
+  };
+
+  const failed = shown?.results.filter((result) => result.status === "failed") ?? [];
+  const succeeded = (shown?.results.length ?? 0) - failed.length;
+  return (
+    <Dialog title={`Move or copy ${titleOf(item)}`} wide={folder} onClose={onClose}>
+      <Form
+        onSubmit={submit}
+        submitLabel={preview ? "Preview" : shown && !shown.preview ? "Resume" : action}
+        disabled={destination === source || (shown?.preview && shown.done && !succeeded)}
+        actions={<Button onClick={onClose}>{shown && !shown.preview ? "Done" : "Cancel"}</Button>}
+      >
+        <div>
+          <Segmented label="Action" value={action} options={["Move", "Copy"]} onChange={setAction} />
+        </div>
+        <TextField
+          label="Destination"
+          hint="Include the mount. The history goes along, and an existing secret is never overwritten."
+          mono
+          value={text}
+          onChange={setText}
+          required
+          autoFocus
+        />
+        {action === "Move" && (
+          <Alert tone="warning">Applications and policies that use the old path must be updated.</Alert>
+        )}
+        {shown && folder && (
+          <Card
+            flush
+            title={`${formatCount(succeeded, "secret")} ${shown.preview ? `will be ${verb}` : verb}${failed.length ? `, ${failed.length} ${shown.preview ? "cannot" : "failed"}` : ""}${shown.done ? "" : " so far"}`}
+          >
+            <Table
+              label="Results"
+              pageSize={6}
+              rows={[...failed, ...shown.results.filter((result) => result.status !== "failed")]}
+              rowKey={(result) => result.source}
+              empty={<Empty title="The folder has no secrets" />}
+              columns={[
+                { header: "Secret", cell: (result) => <code>{result.source.slice(source.length)}</code> },
+                {
+                  header: "Result",
+                  cell: ({ status }) => (
+                    <Badge tone={status === "failed" ? "danger" : "success"}>
+                      {shown.preview && status === verb ? "ready" : status}
+                    </Badge>
+                  ),
+                },
+                {
+                  header: "Notes",
+                  cell: ({ error, notes = [] }) => (
+                    <span class="muted">{[error, ...notes].filter(Boolean).join(" ")}</span>
+                  ),
+                },
+              ]}
+            />
+          </Card>
+        )}
+      </Form>
+    </Dialog>
+  );
+}

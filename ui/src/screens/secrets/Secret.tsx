@@ -1,0 +1,303 @@
+import { FolderInput, Pencil, Plus, SearchX, Send, Trash2 } from "lucide";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { api, isDenied, isNotFound } from "../../api/client";
+import { type Capability, type QueryState, useCapabilities, useQuery } from "../../api/query";
+import { href, Link, navigate, useLocation } from "../../app/router";
+import { useSession } from "../../app/session";
+import {
+  Alert,
+  Async,
+  Badge,
+  Button,
+  Card,
+  ConfirmDialog,
+  CopyButton,
+  Denied,
+  Details,
+  Empty,
+  ErrorState,
+  LinkButton,
+  Loading,
+  Page,
+  Tabs,
+  Time,
+  toast,
+} from "../../components";
+import { useStore } from "../../lib/store";
+import { crumbsOf, titleOf } from "./crumbs";
+import { Tags } from "./Folder";
+import { History } from "./History";
+import {
+  announceChange,
+  apiPath,
+  changes,
+  changeVersions,
+  fullPath,
+  type Item,
+  type Metadata,
+  parentOf,
+  readContents,
+  readKeys,
+  readMetadata,
+  stateOf,
+  urlOf,
+} from "./kv";
+import { MoveDialog } from "./Move";
+import { Rotation } from "./Rotation";
+import { SecretSettings } from "./SecretSettings";
+import { ShareDialog } from "./Share";
+import { Values } from "./Values";
+
+/** Tells whether the token has a capability for an operation on the secret, such as "data" or "destroy". */
+export type Can = (operation: string, ...anyOf: Capability[]) => boolean;
+
+const OPERATIONS = ["data", "metadata", "delete", "undelete", "destroy", "rotation"];
+const VIEWS = { Values: undefined, History: "history", Settings: "settings", Rotation: "rotation" };
+
+export function SecretPage({ secret }: { secret: Item }) {
+  const { query } = useLocation();
+  const { versioned, type } = secret.mount;
+  const [dialog, setDialog] = useState<"share" | "move" | "delete">();
+  const close = () => setDialog(undefined);
+  const canOnPath = useCapabilities([...new Set(OPERATIONS.map((operation) => apiPath(secret, operation)))]);
+  const can: Can = (operation, ...anyOf) => canOnPath(apiPath(secret, operation), ...anyOf);
+  const metadata = useQuery(async (signal) => (versioned ? readMetadata(secret, signal) : undefined), []);
+  useLayoutEffect(() => changes.subscribe(metadata.reload), []);
+
+  const url = urlOf(secret);
+  const page = { title: titleOf(secret), crumbs: crumbsOf(secret) };
+  if (isNotFound(metadata.error)) {
+    return (
+      <Page {...page}>
+        <Card>
+          <Missing secret={secret} />
+        </Card>
+      </Page>
+    );
+  }
+  const version = Number(query.get("version")) || undefined;
+  const [current] = Object.entries(VIEWS).find(([, view]) => versioned && view === query.get("view")) ?? ["Values"];
+  const latest = metadata.data?.versions.find((entry) => entry.version === metadata.data?.current_version);
+  const deleted = Boolean(metadata.data?.deleted_time) || (latest && stateOf(latest) !== "active");
+  return (
+    <Page
+      {...page}
+      description={metadata.data?.description}
+      badges={<CopyButton value={fullPath(secret)} label="path" />}
+      actions={
+        <>
+          {can("data", "delete") && !deleted && (
+            <Button icon={Trash2} label="Delete" onClick={() => setDialog("delete")} />
+          )}
+          {can("data", "read") && type === "kv" && (
+            <Button icon={FolderInput} label="Move or copy" onClick={() => setDialog("move")} />
+          )}
+          {can("data", "read") && !deleted && (
+            <Button icon={Send} onClick={() => setDialog("share")}>
+              Share
+            </Button>
+          )}
+          {can("data", "create", "update") && (
+            <LinkButton to={url} query={{ view: "edit" }} variant="primary" icon={Pencil}>
+              Edit
+            </LinkButton>
+          )}
+        </>
+      }
+    >
+      {versioned && (
+        <Tabs
+          current={current}
+          tabs={Object.entries(VIEWS).map(([label, view]) => ({ label, to: url, query: { view } }))}
+        />
+      )}
+      {metadata.data?.deleted_time && <RecoveryNotice secret={secret} purgeTime={metadata.data.purge_time} />}
+      {current === "Values" && (
+        <Overview key={version} secret={secret} version={version} metadata={metadata} can={can} />
+      )}
+      {current === "History" && (
+        <Async query={metadata}>{(data) => data && <History secret={secret} metadata={data} can={can} />}</Async>
+      )}
+      {current === "Settings" && (
+        <Async query={metadata}>
+          {(data) => data && <SecretSettings key={data} secret={secret} metadata={data} can={can} />}
+        </Async>
+      )}
+      {current === "Rotation" && <Rotation secret={secret} can={can} />}
+      {dialog === "share" && <ShareDialog secret={secret} version={version} onClose={close} />}
+      {dialog === "move" && <MoveDialog item={secret} onClose={close} />}
+      {dialog === "delete" && <DeleteDialog secret={secret} onClose={close} />}
+    </Page>
+  );
+}
+
+function Missing({ secret }: { secret: Item }) {
+  const url = urlOf(secret);
+  return (
+    <Empty
+      icon={SearchX}
+      title="No secret has this path"
+      action={
+        <>
+          <LinkButton to={url} query={{ view: "edit" }} variant="primary" icon={Plus}>
+            Create it
+          </LinkButton>
+          <LinkButton to={`${url}/`}>Open as a folder</LinkButton>
+          <LinkButton to="/restore" query={{ path: fullPath(secret) }}>
+            Restore it
+          </LinkButton>
+        </>
+      }
+    />
+  );
+}
+
+function RecoveryNotice({ secret, purgeTime }: { secret: Item; purgeTime: string }) {
+  const recover = async () => {
+    await api.write(apiPath(secret, "recover"));
+    announceChange();
+  };
+  return (
+    <Alert tone="warning" title="This secret is deleted">
+      It will be removed permanently <Time value={purgeTime} />.
+      <div class="row">
+        <Button small onClick={recover}>
+          Recover
+        </Button>
+      </div>
+    </Alert>
+  );
+}
+
+interface OverviewProps {
+  secret: Item;
+  /** Undefined selects the current version. */
+  version: number | undefined;
+  metadata: QueryState<Metadata | undefined>;
+  can: Can;
+}
+
+function Overview({ secret, version, metadata, can }: OverviewProps) {
+  const changeCount = useStore(changes);
+  const listsKeys = secret.mount.versioned && !useSession()?.limitedUses;
+  const keys = useQuery(async (signal) => (listsKeys ? readKeys(secret, version, signal) : undefined), [changeCount]);
+  if (keys.loading || (metadata.loading && !metadata.data)) return <Loading />;
+
+  const { data } = metadata;
+  const number = version ?? keys.data?.version ?? data?.current_version;
+  const entry = data?.versions.find((candidate) => candidate.version === number);
+  const state = entry && stateOf(entry);
+  const dataPath = apiPath(secret, "data");
+  const load = async () => {
+    const contents = await readContents(secret, version);
+    if (number && contents.version !== number) {
+      announceChange();
+      throw new Error(`The secret has changed. This page now shows version ${contents.version}; try again.`);
+    }
+    return contents.data;
+  };
+
+  let values = (
+    <Values key={changeCount} title={number ? `Version ${number}` : "Values"} keys={keys.data?.keys} load={load} />
+  );
+  if (!can("data", "read")) {
+    values = (
+      <Card>
+        <Denied error={`Your policies do not grant read on ${dataPath}.`} />
+      </Card>
+    );
+  } else if (data?.deleted_time) {
+    return null;
+  } else if (entry && state !== "active" && !keys.data) {
+    const undelete = <Button onClick={() => changeVersions(secret, "undelete", entry.version)}>Undelete</Button>;
+    values = (
+      <Card>
+        <Empty
+          icon={Trash2}
+          title={`Version ${number} is ${state}`}
+          action={state === "deleted" && can("undelete", "update") && undelete}
+        >
+          {state === "deleted" ? "Its data is retained, but cannot be read." : "Its data was removed permanently."}
+        </Empty>
+      </Card>
+    );
+  } else if (number === 0) {
+    values = (
+      <Card>
+        <Empty title="This secret has no version yet">Select Edit to add its first values.</Empty>
+      </Card>
+    );
+  } else if (keys.error && !isDenied(keys.error)) {
+    values = (
+      <Card>
+        <ErrorState error={keys.error} retry={keys.reload} />
+      </Card>
+    );
+  }
+  return (
+    <>
+      {data && version && version !== data.current_version && (
+        <Alert>
+          This is not the current version. <Link to={urlOf(secret)}>Show version {data.current_version}</Link>
+        </Alert>
+      )}
+      {values}
+      <Card>
+        <Details
+          items={[
+            ["Saved", entry && <Time key="saved" value={entry.created_time} />],
+            [
+              "Deleted automatically",
+              state === "active" && entry?.deletion_time ? (
+                <Time key="expiry" value={entry.deletion_time} />
+              ) : undefined,
+            ],
+            [
+              "Custom metadata",
+              data && Object.keys(data.tags).length ? <Tags key="tags" tags={data.tags} /> : undefined,
+            ],
+            ["API path", <code key="path">/v1/{dataPath}</code>],
+            [
+              "Access",
+              <span class="row links" key="access">
+                <Link to="/policies/who" query={{ path: dataPath }}>
+                  Who can read this
+                </Link>
+                <Link to="/audit" query={{ path: dataPath }}>
+                  Audit log
+                </Link>
+                {isDenied(metadata.error) && <Badge>No access to metadata</Badge>}
+              </span>,
+            ],
+          ]}
+        />
+      </Card>
+    </>
+  );
+}
+
+function DeleteDialog({ secret, onClose }: { secret: Item; onClose: () => void }) {
+  const { versioned } = secret.mount;
+  const remove = async () => {
+    await api.delete(apiPath(secret, "data"));
+    toast(`Deleted ${fullPath(secret)}`);
+    if (!versioned) navigate(href(parentOf(urlOf(secret))));
+    announceChange();
+  };
+  return (
+    <ConfirmDialog
+      title={`Delete ${titleOf(secret)}?`}
+      confirmLabel="Delete"
+      danger
+      typed={versioned ? undefined : titleOf(secret)}
+      onConfirm={remove}
+      onClose={onClose}
+    >
+      <p>
+        {versioned
+          ? "Applications can no longer read the current version. You can undelete it later."
+          : "This engine keeps no history, so the secret is removed permanently."}
+      </p>
+    </ConfirmDialog>
+  );
+}

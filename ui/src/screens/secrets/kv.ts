@@ -1,0 +1,172 @@
+/** The API of the engines that store key-value secrets: KV versions 1 and 2, and the cubbyhole. */
+import { ApiError, api, isNotFound } from "../../api/client";
+import { currentNamespace } from "../../app/router";
+import { session } from "../../app/session";
+import type { JsonObject } from "../../lib/json";
+import { Store } from "../../lib/store";
+
+export interface Mount {
+  /** With a trailing slash. */
+  path: string;
+  type: string;
+  description: string;
+  versioned: boolean;
+}
+
+/** A secret or a folder. `path` is relative to the mount; a folder's path is empty or ends in a slash. */
+export interface Item {
+  mount: Mount;
+  path: string;
+}
+
+export interface Version {
+  version: number;
+  created_time: string;
+  deletion_time: string;
+  destroyed: boolean;
+}
+
+export interface Metadata {
+  current_version: number;
+  created_time: string;
+  deleted_time: string;
+  purge_time: string;
+  description: string;
+  tags: Record<string, string>;
+  max_versions: number;
+  cas_required: boolean;
+  delete_version_after: string;
+  versions: Version[];
+}
+
+/** The data of one version. `version` is 0 if the engine has no versions. */
+export interface Contents {
+  data: JsonObject;
+  version: number;
+}
+
+export interface Listing {
+  keys: string[];
+  more: boolean;
+}
+
+const LIST_LIMIT = 10_000;
+
+/** Counts the changes that this tab has made. Screens reload when it increases. */
+export const changes = new Store(0);
+export const announceChange = (): void => changes.set(changes.value + 1);
+
+export const fullPath = ({ mount, path }: Item): string => mount.path + path;
+export const isFolder = (path: string): boolean => path === "" || path.endsWith("/");
+export const parentOf = (path: string): string => path.slice(0, path.slice(0, -1).lastIndexOf("/") + 1);
+export const nameOf = (path: string): string => path.slice(parentOf(path).length);
+export const urlOf = (item: Item): string => `/secrets/${fullPath(item)}`;
+export const storesSecrets = ({ type }: Mount): boolean => type === "kv" || type === "cubbyhole";
+
+/** Return the API path of an operation, such as "data" or "metadata". Unversioned engines have only one path. */
+export function apiPath({ mount, path }: Item, operation: string): string {
+  return mount.versioned ? `${mount.path}${operation}/${path}` : mount.path + path;
+}
+
+/** Return the screen that opens a mount of any type. */
+export function screenOf(mount: Mount): string {
+  return storesSecrets(mount) ? `/secrets/${mount.path}` : `/engines/${mount.path.slice(0, -1)}`;
+}
+
+interface MountResponse {
+  path: string;
+  type: string;
+  description?: string;
+  options?: { version?: string } | null;
+}
+
+function mountOf(path: string, { type, description = "", options }: MountResponse): Mount {
+  return { path, type, description, versioned: type === "kv" && options?.version === "2" };
+}
+
+export async function listMounts(signal: AbortSignal): Promise<Mount[]> {
+  const { secret } = await api.read<{ secret: Record<string, MountResponse> }>("sys/internal/ui/mounts", { signal });
+  return Object.entries(secret)
+    .filter(([path]) => path !== "sys/" && path !== "identity/")
+    .map(([path, response]) => mountOf(path, response));
+}
+
+export async function findMount(path: string, signal: AbortSignal): Promise<Mount> {
+  const response = await api.read<MountResponse>(`sys/internal/ui/mounts/${path}`, { signal });
+  return mountOf(response.path, response);
+}
+
+const listsInFlight = new Map<string, Promise<Listing>>();
+
+/** List a folder's names after `after`. The tree and the page share a request, because the server sorts the folder. */
+export function listFolder(folder: Item, after = ""): Promise<Listing> {
+  const path = apiPath(folder, "metadata");
+  const key = JSON.stringify([session.value?.token, currentNamespace(), path, after, changes.value]);
+  const listing =
+    listsInFlight.get(key) ??
+    api
+      .list(path, { query: { limit: LIST_LIMIT, after } })
+      .then(({ keys }) => ({ keys, more: keys.length === LIST_LIMIT }))
+      .finally(() => listsInFlight.delete(key));
+  listsInFlight.set(key, listing);
+  return listing;
+}
+
+export function readMetadata(secret: Item, signal?: AbortSignal): Promise<Metadata> {
+  return api.read<Metadata>(apiPath(secret, "metadata"), { query: { details: true }, signal });
+}
+
+/** Read a version's key names without its values. */
+export async function readKeys(secret: Item, version: number | undefined, signal: AbortSignal) {
+  const { subkeys, metadata } = await api.read<{ subkeys: JsonObject; metadata: Version }>(apiPath(secret, "subkeys"), {
+    query: { version, depth: 1 },
+    signal,
+  });
+  return { keys: Object.keys(subkeys ?? {}), version: metadata.version };
+}
+
+/** Read a version's values. Call this only when the user asks for them: the audit log records it as their read. */
+export async function readContents(secret: Item, version?: number): Promise<Contents> {
+  const path = apiPath(secret, "data");
+  if (!secret.mount.versioned) return { data: await api.read(path), version: 0 };
+  const { data, metadata } = await api.read<{ data: JsonObject; metadata: Version }>(path, { query: { version } });
+  return { data, version: metadata.version };
+}
+
+/** Read what an edit starts from. A secret that is missing or deleted has no keys. */
+export async function readLatest(secret: Item): Promise<Contents> {
+  try {
+    return await readContents(secret);
+  } catch (error) {
+    if (!isNotFound(error)) throw error;
+    const deleted = (error as ApiError).body?.data as { metadata?: Partial<Version> } | undefined;
+    return { data: {}, version: deleted?.metadata?.version ?? 0 };
+  }
+}
+
+const CLIENT_ID = [...crypto.getRandomValues(new Uint8Array(16))]
+  .map((byte) => byte.toString(16).padStart(2, "0"))
+  .join("");
+let writeCount = 0;
+
+/** Write a secret if its current version is `cas`. The request ID lets the node retry across a leader change. */
+export async function writeContents(secret: Item, data: JsonObject, cas: number | undefined): Promise<void> {
+  const body = secret.mount.versioned ? { data, options: { cas } } : data;
+  await api.write(apiPath(secret, "data"), body, {
+    headers: { "X-Holdfast-Request-Id": `${CLIENT_ID}-${++writeCount}` },
+  });
+}
+
+export const isCasConflict = (error: unknown): boolean =>
+  error instanceof ApiError && error.message.startsWith("check-and-set parameter did not match");
+
+export function stateOf({ destroyed, deletion_time }: Version): "active" | "deleted" | "destroyed" {
+  if (destroyed) return "destroyed";
+  // The margin covers a browser clock that is behind the node's clock.
+  return deletion_time && Date.parse(deletion_time) <= Date.now() + 60_000 ? "deleted" : "active";
+}
+
+export async function changeVersions(secret: Item, action: "delete" | "undelete" | "destroy", version: number) {
+  await api.write(apiPath(secret, action), { versions: [version] });
+  announceChange();
+}
