@@ -98,6 +98,20 @@ def convert(path: Path, *, data_dir: str = "") -> tuple[dict[str, Any], list[str
     return translation.document, [*map(str, translation.notes), *_risk_warnings(config, path)]
 
 
+def load_vault_seal(path: Path, seal_type: str) -> tuple[dict[str, str], provider_credentials.Credentials]:
+    """Return the key parameters and the credentials of the first seal of a type in Vault's configuration.
+
+    Raises ConfigError.
+    """
+    translation = vault_config.translate_seals(path, _read_files(path), os.environ)
+    if translation.errors:
+        raise ConfigError("\n".join(map(str, translation.errors)))
+    for name, entry in translation.document.get("providers", {}).items():
+        if entry["type"] == seal_type:
+            return translation.document["provider_keys"][name], msgspec.convert(entry, provider_credentials.Credentials)
+    raise ConfigError(f'{path}: has no enabled seal "{seal_type}" stanza, which the snapshot needs')
+
+
 def _read_files(path: Path) -> dict[Path, str]:
     """Read a file or, as Vault does, a folder's .hcl and .json files in alphabetical order."""
     try:

@@ -4,6 +4,6 @@ Each setting is obeyed, ignored with a warning, or rejected (`unsupported.py`). 
 """
 
 from holdfast.server.vault_config.reader import Note
-from holdfast.server.vault_config.translation import Translation, is_vault_config, translate
+from holdfast.server.vault_config.translation import Translation, is_vault_config, translate, translate_seals
 
-__all__ = ["Note", "Translation", "is_vault_config", "translate"]
+__all__ = ["Note", "Translation", "is_vault_config", "translate", "translate_seals"]

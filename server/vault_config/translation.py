@@ -67,6 +67,13 @@ def translate(
     return Translation(document, sorted(dict.fromkeys(reader.notes), key=lambda note: (note.file, note.line)))
 
 
+def translate_seals(path: Path, files: Mapping[Path, str], environment: Mapping[str, str]) -> Translation:
+    """Translate only the `seal` blocks, into the section `seal` of node.yaml."""
+    reader = Reader(path, next(iter(files)).resolve().parent, environment, converting=True)
+    top = reader.parse(files)
+    return Translation({} if reader.notes else read_seals(top), reader.notes)
+
+
 def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
     network = read_network(top)
     storage = read_storage(top, network, data_dir)

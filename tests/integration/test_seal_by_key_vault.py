@@ -1,13 +1,16 @@
 """Nodes that are unsealed by a key of Azure Key Vault, whose part another cluster plays by its Azure gateway."""
 
+import base64
 from pathlib import Path
 
+import msgspec
 import pytest
 from azure.keyvault.keys import KeyClient
 from support.azure_clients import AzureClients
 from support.providers import KEY, ByProcess, binding_of, failure_of
 from support.running import Running, configured, eventually, running_cluster
 
+from holdfast.cluster.seal.providers.azurekeyvault import AZUREKEYVAULT
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.credentials import AzureKeyVaultCredentials
 
@@ -41,6 +44,15 @@ def test_a_wrap_opens_after_the_key_was_rotated_and_not_when_it_was_changed(vaul
     azure.make(KeyClient).rotate_key("seal")
     assert one.unwrap(blob, BINDING) == KEY
     assert failure_of(one, BINDING, blob[:-1] + bytes([blob[-1] ^ 1])).health is Health.WRONG_KEY
+
+
+@pytest.mark.slow
+def test_a_data_key_of_vaults_seal_is_unwrapped_in_both_of_its_encodings(vault) -> None:
+    azure, credentials = vault
+    provider = AZUREKEYVAULT.open({"vault": azure.url, "key": "seal"}, credentials, "")
+    key_id, wrapped = msgspec.msgpack.decode(provider.wrap(KEY, BINDING))
+    for stored in (wrapped, base64.urlsafe_b64encode(wrapped).rstrip(b"=")):
+        assert provider.unwrap_vault_key(stored, key_id.rpartition("/")[2]) == KEY
 
 
 @pytest.mark.slow

@@ -63,6 +63,11 @@ class AwsKmsProvider:
         response = self._call("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
         return bytes(response["Plaintext"])
 
+    def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
+        """Decrypt what Vault's seal encrypted with the same key."""
+        del key_id
+        return bytes(self._call("decrypt", CiphertextBlob=ciphertext)["Plaintext"])
+
     def _call(self, operation: str, **arguments: object) -> dict[str, Any]:
         try:
             import boto3

@@ -6,6 +6,7 @@ long as the older version exists.
 
 from __future__ import annotations
 
+import base64
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -26,6 +27,7 @@ from holdfast.common.tls import describe_failure, requests_session, tls_reason
 from holdfast.storage.decoding import MALFORMED
 
 _NAME = re.compile(r"[0-9A-Za-z][0-9A-Za-z-]{1,22}[0-9A-Za-z]")
+_BASE64URL = re.compile(rb"[\w-]+")
 _KEY = re.compile(r"[0-9A-Za-z-]{1,127}")
 
 
@@ -61,8 +63,17 @@ class AzureKeyVaultProvider:
             raise ProviderError(
                 Health.WRONG_KEY, "the stored wrapped key is not an Azure Key Vault ciphertext"
             ) from None
-        version = wrap.key.rpartition("/")[2]
-        return bytes(self._call(f"{self._vault}/keys/{self._key}/{version}", "unwrap_key", wrap.sealed).key)
+        return self._unwrap(wrap.sealed, wrap.key)
+
+    def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
+        """Decrypt what Vault's seal encrypted with the same key. Older Vault releases stored it in base64url."""
+        if _BASE64URL.fullmatch(ciphertext) and len(ciphertext) % 4 != 1:
+            ciphertext = base64.urlsafe_b64decode(ciphertext + b"==")
+        return self._unwrap(ciphertext, key_id)
+
+    def _unwrap(self, ciphertext: bytes, key_id: str) -> bytes:
+        version = key_id.rpartition("/")[2]
+        return bytes(self._call(f"{self._vault}/keys/{self._key}/{version}", "unwrap_key", ciphertext).key)
 
     def _call(self, key_id: str, operation: str, data: bytes) -> Any:
         try:

@@ -10,7 +10,7 @@ import enum
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
@@ -107,6 +107,15 @@ class Provider(Protocol):
 
         Raises ProviderError, with WRONG_KEY if the provider can tell that `blob` does not match this key and binding.
         """
+        ...
+
+
+@runtime_checkable
+class VaultKeyProvider(Protocol):
+    """A provider that can also decrypt what Vault's seal of the same type encrypted, to import a Vault snapshot."""
+
+    def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
+        """Decrypt without a binding. `key_id` is the ID that Vault stored with the ciphertext. Raises ProviderError."""
         ...
 
 

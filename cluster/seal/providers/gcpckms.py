@@ -59,12 +59,17 @@ class GcpCkmsProvider:
         self._credentials_file = credentials_file
 
     def wrap(self, key: bytes, binding: Binding) -> bytes:
-        return bytes(self._call("encrypt", binding, plaintext=key).ciphertext)
+        return bytes(self._call("encrypt", binding.aad, plaintext=key).ciphertext)
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
-        return bytes(self._call("decrypt", binding, ciphertext=blob).plaintext)
+        return bytes(self._call("decrypt", binding.aad, ciphertext=blob).plaintext)
 
-    def _call(self, operation: str, binding: Binding, **data: bytes) -> Any:
+    def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
+        """Decrypt what Vault's seal encrypted with the same key."""
+        del key_id
+        return bytes(self._call("decrypt", b"", ciphertext=ciphertext).plaintext)
+
+    def _call(self, operation: str, associated_data: bytes, **data: bytes) -> Any:
         try:
             from google.api_core import exceptions
             from google.auth import exceptions as auth_exceptions
@@ -73,7 +78,7 @@ class GcpCkmsProvider:
             raise ProviderError(
                 Health.MISCONFIGURED, "this node lacks Google's SDK: pip install 'holdfast-secrets[gcp]'"
             ) from None
-        request = {"name": self._key, "additional_authenticated_data": binding.aad, **data}
+        request = {"name": self._key, "additional_authenticated_data": associated_data, **data}
         options = {"api_endpoint": self._endpoint} if self._endpoint else None
         try:
             client = kms_v1.KeyManagementServiceClient(credentials=self._credentials(), client_options=options)

@@ -57,11 +57,19 @@ class TransitProvider:
         return text.encode()
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
+        return self._decrypt(blob, {"associated_data": _base64(binding.aad)})
+
+    def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
+        """Decrypt what Vault's seal encrypted with the same key."""
+        del key_id
+        return self._decrypt(ciphertext, {})
+
+    def _decrypt(self, blob: bytes, parameters: Mapping[str, str]) -> bytes:
         try:
             ciphertext = blob.decode("ascii")
         except UnicodeDecodeError:
             raise ProviderError(Health.WRONG_KEY, "the stored wrapped key is not a transit ciphertext") from None
-        text = self._send("decrypt", {"ciphertext": ciphertext, "associated_data": _base64(binding.aad)}, "plaintext")
+        text = self._send("decrypt", {"ciphertext": ciphertext, **parameters}, "plaintext")
         if self._credentials.renew_token:
             with suppress(ProviderError):  # the key is unwrapped, and the next health check renews again
                 self._post("/v1/auth/token/renew-self", {})

@@ -1,12 +1,16 @@
 """The provider for Google Cloud KMS: Google's client against a server with its published protocol on loopback."""
 
 import json
+import os
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.cloud_kms import CloudKms, cloud_kms
 from support.providers import KEY, ByProcess, binding_of, failure_of
 
@@ -39,6 +43,21 @@ def test_what_was_wrapped_comes_back_bound_to_its_cluster(kms: CloudKms, monkeyp
     blob = one.wrap(KEY, BINDING)
     assert one.unwrap(blob, BINDING) == KEY
     assert failure_of(one, binding_of("gcpckms", cluster_id="c-2"), blob).health is Health.WRONG_KEY
+
+
+def test_a_data_key_of_vaults_seal_is_unwrapped_without_associated_data(kms: CloudKms) -> None:
+    wrapped = bytes(12) + AESGCM(kms.keys[NAME]).encrypt(bytes(12), KEY, None)
+    script = f"""
+import sys
+from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials
+from holdfast.cluster.seal.providers.gcpckms import GCPCKMS
+credentials = GcpCkmsCredentials(credentials_file={str(kms.credentials_file)!r})
+provider = GCPCKMS.open({PLACE | {"endpoint": kms.address}!r}, credentials, "")
+sys.stdout.buffer.write(provider.unwrap_vault_key({wrapped!r}, ""))
+"""
+    environment = os.environ | {"GRPC_DEFAULT_SSL_ROOTS_FILE_PATH": str(kms.ca_file)}  # gRPC reads it once per process
+    result = subprocess.run([sys.executable, "-P", "-c", script], env=environment, capture_output=True, check=True)
+    assert result.stdout == KEY
 
 
 def test_workload_identity_federation_is_accepted(
