@@ -16,6 +16,7 @@ from holdfast.benchmarks.results import results
 from holdfast.benchmarks.run import run
 from holdfast.benchmarks.scale import scale
 from holdfast.benchmarks.stalls import stalls
+from holdfast.benchmarks.vault_snapshot.command import vault_snapshot
 
 
 @click.group(context_settings={"help_option_names": ["-h", "--help"]})
@@ -32,6 +33,7 @@ def main() -> None:
       holdfast-bench stalls
       holdfast-bench consensus --format=json
       holdfast-bench replication --secrets 100000
+      holdfast-bench vault-snapshot
     """
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # nodes and folders are cleaned up
 
@@ -45,6 +47,7 @@ main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
 main.add_command(stalls)
+main.add_command(vault_snapshot)
 
 if __name__ == "__main__":
     main()

@@ -33,6 +33,11 @@ def resident_mib(pids: Iterable[int]) -> float:
     return sum(_status_kib(pid, "VmRSS") for pid in family(pids)) / 1024
 
 
+def peak_resident_mib(pid: int) -> float:
+    """Return the highest resident memory that one process has had."""
+    return _status_kib(pid, "VmHWM") / 1024
+
+
 def anonymous_mib(pids: Iterable[int]) -> float:
     """Return the resident memory of the processes and their children, without mapped files."""
     return sum(_status_kib(pid, "RssAnon") for pid in family(pids)) / 1024
