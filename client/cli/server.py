@@ -73,8 +73,14 @@ def server(port: int | None, **flags: Any) -> None:
 
 def run_node(arguments: list[str], *, execute: Callable[[str, list[str]], NoReturn] = os.execv) -> NoReturn:
     """Replace this process with `holdfastd`. Raises LocalError if the server is not installed."""
+    executable = find_holdfastd()
+    execute(executable, [executable, *arguments])
+
+
+def find_holdfastd() -> str:
+    """Return the path of `holdfastd`. Raises LocalError if the server is not installed."""
     command = Path(sys.executable).with_name("holdfastd")
     executable = str(command) if command.is_file() else shutil.which("holdfastd")
     if executable is None or not installation.has_node():
         raise LocalError(f"only the client is installed here. {installation.how_to_install('server')}")
-    execute(executable, [executable, *arguments])
+    return executable

@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-import sys
+import importlib.util
+import resource
 from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, Command, hidden, pass_app
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
     from holdfast.client.migration.snapshot.seals import Seal, SealConfig
+    from holdfast.client.sync import Client
 
 TIMEOUT_S = 120.0
 """How long the cluster may be unavailable, for example during a leader election."""
-
-_KEY_INPUT_CHARS_MAX = 64 * 1024
 
 
 @click.command("vault-snapshot", cls=Command, context_settings=SETTINGS)
@@ -30,7 +31,13 @@ _KEY_INPUT_CHARS_MAX = 64 * 1024
     multiple=True,
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="File with unseal keys of the source, one per line. Can be repeated.",
+    help="File with Vault's unseal keys: one per line, or the output of `vault operator init`. Can be repeated.",
+)
+@click.option(
+    "--seal-config",
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    help="For a Vault with auto-unseal: its configuration file, or a file with only the seal stanza.",
 )
 @click.option("--dry-run", is_flag=True, help="Check the snapshot and show the report, without contacting a cluster.")
 @click.option(
@@ -42,31 +49,70 @@ _KEY_INPUT_CHARS_MAX = 64 * 1024
     help="Number of concurrent requests.",
 )
 @pass_app
-def vault_snapshot(app: App, file: Path, key_files: Sequence[Path], concurrency: int, *, dry_run: bool) -> int:
-    """Import a Raft snapshot of Vault or OpenBao into a new cluster."""
+def vault_snapshot(
+    app: App, file: Path, key_files: Sequence[Path], seal_config: Path | None, concurrency: int, *, dry_run: bool
+) -> int:
+    """Import a Raft snapshot of Vault or OpenBao into a new cluster.
+
+    FILE is the output of `vault operator raft snapshot save`. The import includes what Vault's API does not return:
+    keys, CAs, tokens, leases and password hashes. It needs an empty cluster and its root token. HOLDFAST_* variables
+    and the global options select the cluster; VAULT_* variables do not.
+
+    The command prompts for Vault's unseal keys, in base64 or hexadecimal. Without a terminal, it reads them from
+    standard input. The whole file is verified before anything is sent, and no plaintext is written to disk.
+
+    The cluster serves no requests until the import is complete. If the import is interrupted, run the same command
+    again. Afterwards, the cluster changes nothing in external systems until you activate it.
+
+    \b
+    Exit codes:
+      0  everything was imported
+      1  the file, the keys or a flag is invalid; nothing was changed
+      2  the cluster rejected the import or became unavailable
+      3  the import finished without some objects (see the report)
+      4  like 3, and objects were left out or disabled to preserve a restriction
+
+    \b
+    Examples:
+      holdfast migrate vault-snapshot -dry-run vault.snap
+      holdfast migrate vault-snapshot vault.snap
+      holdfast migrate vault-snapshot -seal-config=/etc/vault.d/vault.hcl vault.snap
+    """
+    if key_files and seal_config:
+        raise LocalError("specify either -unseal-key-file or -seal-config.")
+    if not all(map(importlib.util.find_spec, ("cryptography", "cramjam"))):
+        raise LocalError(
+            "reading a snapshot requires cryptography and cramjam: install Holdfast with the extra vault-snapshot."
+        )
     from holdfast.client.cli.migrate import snapshot_output
     from holdfast.client.cli.migrate.output import ProgressLine
-    from holdfast.client.migration.snapshot.importer import open_snapshot, plan_import, run_import
+    from holdfast.client.cli.migrate.snapshot_keys import choose_seal
+    from holdfast.client.migration.snapshot import importer
 
+    # A core dump would write the source's keys to disk.
+    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
     line = ProgressLine()
 
     def get_seal(config: SealConfig) -> Seal:
         line.end()
-        return _get_seal(app, config, key_files)
+        return choose_seal(app, config, key_files, seal_config)
 
-    try:
-        with _open(file) as stream, open_snapshot(stream, get_seal, line.print_message) as barrier:
-            if dry_run:
-                report = plan_import(barrier, line.print_message)
-            else:
-                own = {
-                    name: value for name, value in app.environment.items() if not name.startswith(("VAULT_", "BAO_"))
-                }
-                timeout = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
-                with replace(app, environment=own).quiet_client(**timeout) as client:
-                    report = run_import(barrier, client, concurrency=concurrency, progress=line.print_message)
-    finally:
-        line.end()
+    with ExitStack() as stack:
+        stack.callback(line.end)
+        stream = stack.enter_context(_open(file))
+        client = None if dry_run else stack.enter_context(_connect(app))
+        if client is not None:
+            importer.check_cluster(client)  # before several people enter their keys
+        barrier = stack.enter_context(importer.open_snapshot(stream, get_seal, line.print_message))
+        report = importer.plan_import(barrier, line.print_message)
+        if client is not None:
+            importer.begin_import(client, barrier)
+            try:
+                report = importer.run_import(client, barrier, report, concurrency, line.print_message)
+            except BaseException:
+                line.end()
+                app.caution("the import is incomplete, and the cluster serves no requests. Run the same command again.")
+                raise
     app.show(snapshot_output.as_json(report), lambda: snapshot_output.as_text(report))
     return snapshot_output.exit_code(report)
 
@@ -78,19 +124,8 @@ def _open(file: Path) -> IO[bytes]:
         raise LocalError(f"cannot read {file}: {error.strerror}.") from None
 
 
-def _get_seal(app: App, config: SealConfig, key_files: Sequence[Path]) -> Seal:
-    from holdfast.client.migration.snapshot.seals import ShamirSeal, parse_share
-
-    shares = []
-    for file in key_files:
-        with _open(file) as stream:
-            lines = stream.read(_KEY_INPUT_CHARS_MAX).decode(errors="replace").split()
-        shares += [parse_share(text, f"key {number} in {file}") for number, text in enumerate(lines, 1)]
-    if not key_files and app.interactive:
-        for number in range(1, config.threshold + 1):
-            text = hidden(f"Unseal key {number} of {config.threshold} (will be hidden): ")
-            shares.append(parse_share(text, f"key {number}"))
-    elif not key_files:
-        lines = sys.stdin.read(_KEY_INPUT_CHARS_MAX).split()
-        shares += [parse_share(text, f"key {number} on standard input") for number, text in enumerate(lines, 1)]
-    return ShamirSeal(shares, config.threshold)
+def _connect(app: App) -> Client:
+    """Return a client that ignores Vault's variables, which usually still name the source."""
+    environment = {name: value for name, value in app.environment.items() if not name.startswith(("VAULT_", "BAO_"))}
+    timeout = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
+    return replace(app, environment=environment).quiet_client(**timeout)

@@ -94,13 +94,18 @@ class Archive:
         start = bisect_left(self.names, prefix)
         return range(start, bisect_left(self.names, True, start, key=lambda name: not name.startswith(prefix)))
 
+    def size(self, position: int) -> int:
+        """Return the number of stored bytes of a record."""
+        return self._offsets[position + 1] - self._offsets[position]
+
     def value(self, position: int) -> bytes:
         """Return the stored bytes of a record."""
-        start = self._offsets[position]
-        return os.pread(self._spool.fileno(), self._offsets[position + 1] - start, start)
+        return os.pread(self._spool.fileno(), self.size(position), self._offsets[position])
 
     def _read_members(self, stream: gzip.GzipFile) -> dict[str, bytes]:
         members: dict[str, bytes] = {}
+        if not _read(stream.peek, 1):
+            raise SnapshotError(f"the snapshot is empty. {_RETAKE}")
         while any(block := _read_exactly(stream, tarfile.BLOCKSIZE)):
             name, size = _parse_header(block)
             if name in members:
@@ -114,7 +119,7 @@ class Archive:
             else:
                 members[name] = b"".join(self._read_chunks(stream, name, size))
             _read_exactly(stream, -size % tarfile.BLOCKSIZE)
-        padding = _read(stream, _CHUNK_BYTES)  # reaching the end of the stream verifies gzip's checksum
+        padding = _read(stream.read, _CHUNK_BYTES)  # reaching the end of the stream verifies gzip's checksum
         if any(padding) or len(padding) == _CHUNK_BYTES:
             raise SnapshotError(f"the snapshot is corrupt: data follows the end of the archive. {_RETAKE}")
         if missing := [name for name in (_META, _STATE, _SUMS, _SEALED_SUMS) if name not in members]:
@@ -198,9 +203,9 @@ def _parse_meta(data: bytes) -> int:
     return index
 
 
-def _read(stream: gzip.GzipFile, size: int) -> bytes:
+def _read(read: Callable[[int], bytes], size: int) -> bytes:
     try:
-        return stream.read(size)
+        return read(size)
     except EOFError:
         raise SnapshotError(f"the snapshot is truncated. {_RETAKE}") from None
     except (gzip.BadGzipFile, zlib.error):
@@ -210,7 +215,7 @@ def _read(stream: gzip.GzipFile, size: int) -> bytes:
 
 
 def _read_exactly(stream: gzip.GzipFile, size: int) -> bytes:
-    data = _read(stream, size)
+    data = _read(stream.read, size)
     if len(data) < size:
         raise SnapshotError(f"the snapshot is truncated. {_RETAKE}")
     return data

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Callable, Mapping
 
 from cryptography.exceptions import InvalidTag
@@ -12,7 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from holdfast.client.migration.snapshot.archive import Archive
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.protobuf import Message
-from holdfast.client.migration.snapshot.seals import DecryptionFailed, Seal
+from holdfast.client.migration.snapshot.seals import DecryptionFailed, Seal, ShamirSeal
 
 _STORED_KEYS, _KEYRING = "core/hsm/barrier-unseal-keys", "core/keyring"
 
@@ -34,6 +35,8 @@ OUTSIDE_BARRIER = frozenset(
 )
 """The records that the keyring does not encrypt. They describe the source's seal and nodes, and are not imported."""
 
+_NAMESPACE_SEAL = re.compile(r"namespaces/[^/]+/core/(keyring|seal-config)")
+
 _HEADER_BYTES, _NONCE_END, _TAG_BYTES = 5, 17, 16
 
 
@@ -43,7 +46,11 @@ class Barrier:
     def __init__(self, archive: Archive, seal: Seal) -> None:
         """Decrypt the keyring and authenticate the snapshot, or raise SnapshotError."""
         self.archive = archive
-        stored_keys = seal.decrypt(self._read_required(_STORED_KEYS))
+        if isinstance(seal, ShamirSeal) and archive.find(_STORED_KEYS) is None:
+            seal.decrypt(archive.sealed_sums)  # so that wrong keys are not reported as an altered file
+            root_key = seal.cipher  # unseal keys from before Vault 1.3 are shares of the root key itself
+        else:
+            root_key = _parse_root_key(seal.decrypt(self._read_required(_STORED_KEYS)))
         try:
             authentic = archive.matches(seal.decrypt(archive.sealed_sums))
         except DecryptionFailed:
@@ -51,12 +58,11 @@ class Barrier:
         if not authentic:
             raise SnapshotError("the snapshot was altered after Vault wrote it: its sealed checksums do not match.")
         try:
-            root_key = AESGCM(base64.b64decode(json.loads(stored_keys)[0]))
             envelope = self._read_required(_KEYRING)
             keyring = json.loads(_decrypt(_KEYRING, envelope, {int.from_bytes(envelope[:4]): root_key}))
             self._keys = {int(key["Term"]): AESGCM(base64.b64decode(key["Value"])) for key in keyring["Keys"]}
         except DECODING_ERRORS:
-            raise SnapshotError("the snapshot's root key or keyring has an unknown format.") from None
+            raise SnapshotError("the snapshot's keyring has an unknown format.") from None
 
     def decrypt(self, position: int) -> bytes:
         """Return the plaintext of the record at a position in the archive."""
@@ -65,6 +71,11 @@ class Barrier:
     def verify(self, progress: Callable[[int, int], None]) -> None:
         """Raise SnapshotError unless every record can be decrypted."""
         names = self.archive.names
+        if any(_NAMESPACE_SEAL.fullmatch(names[position]) for position in self.archive.find_prefix("namespaces/")):
+            raise SnapshotError(
+                "the snapshot has an OpenBao namespace with its own seal, which is not supported. Copy that namespace"
+                " with `holdfast migrate vault`, and import a snapshot without it."
+            )
         for position, name in enumerate(names):
             if name not in OUTSIDE_BARRIER:
                 self.decrypt(position)
@@ -74,11 +85,15 @@ class Barrier:
     def _read_required(self, name: str) -> bytes:
         position = self.archive.find(name)
         if position is None:
-            raise SnapshotError(
-                f"the snapshot has no {name}. If its unseal keys were created before Vault 1.3, run"
-                " `vault operator rekey` and take a new snapshot."
-            )
+            raise SnapshotError(f"the snapshot is incomplete or was altered: it has no {name}.")
         return self.archive.value(position)
+
+
+def _parse_root_key(stored_keys: bytes) -> AESGCM:
+    try:
+        return AESGCM(base64.b64decode(json.loads(stored_keys)[0]))
+    except DECODING_ERRORS:
+        raise SnapshotError("the snapshot's root key has an unknown format.") from None
 
 
 def _decrypt(name: str, envelope: bytes, keys: Mapping[int, AESGCM]) -> bytes:

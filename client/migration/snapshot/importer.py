@@ -14,6 +14,7 @@ from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig
+from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -47,11 +48,26 @@ def plan_import(barrier: Barrier, progress: Progress = lambda _: None) -> Report
     )
 
 
-def run_import(barrier: Barrier, client: Client, *, concurrency: int, progress: Progress = lambda _: None) -> Report:
-    """Import the snapshot into a new cluster, or repeat an interrupted import of the same snapshot."""
-    total = plan_import(barrier, progress).imported.total()
-    digest = barrier.archive.digest
-    client.logical.write("sys/import/begin", {"digest": digest})
+def check_cluster(client: Client) -> None:
+    """Raise unless the cluster is reachable, accepts the token, and can still receive an import."""
+    try:
+        state = (client.logical.read("sys/import").data or {})["state"]
+    except NotFound:
+        raise FailedPrecondition("this cluster cannot import snapshots: upgrade it to Holdfast 0.3 or later") from None
+    if state not in ("none", "importing"):
+        raise FailedPrecondition("this cluster has already completed an import: initialize a new cluster")
+
+
+def begin_import(client: Client, barrier: Barrier) -> None:
+    """Stop an empty cluster from serving requests, or resume an interrupted import of the same snapshot."""
+    client.logical.write("sys/import/begin", {"digest": barrier.archive.digest})
+
+
+def run_import(
+    client: Client, barrier: Barrier, plan: Report, concurrency: int, progress: Progress = lambda _: None
+) -> Report:
+    """Send the snapshot to a cluster whose import has begun, and mark the import as complete."""
+    total = plan.imported.total()
     report = run_translators(
         barrier,
         partial(_send, client),
@@ -59,10 +75,17 @@ def run_import(barrier: Barrier, client: Client, *, concurrency: int, progress: 
         concurrency=concurrency,
         progress=lambda done: progress(f"Imported {done:,} of {total:,} objects"),
     )
-    client.logical.write("sys/import/finish", {"digest": digest, "withheld": len(report.select(Severity.WITHHELD))})
+    finish_import(client, report)
     return report
 
 
+def finish_import(client: Client, report: Report) -> None:
+    """Let the cluster serve the imported data."""
+    withheld = len(report.select(Severity.WITHHELD))
+    client.logical.write("sys/import/finish", {"digest": report.digest, "withheld": withheld})
+
+
 def _send(client: Client, step: Step) -> Sequence[str]:
-    method = client.logical.delete if step.operation == "delete" else client.logical.write
+    logical = client.logical
+    method = {"write": logical.write, "patch": logical.patch, "delete": logical.delete}[step.operation]
     return method(step.path, step.data).warnings

@@ -13,6 +13,8 @@ _FIXED_SIZES = {1: 8, 5: 4}
 
 def read_varint(data: bytes, offset: int) -> tuple[int, int]:
     """Return the unsigned integer at `offset`, and the offset after it."""
+    if offset < len(data) and data[offset] < 0x80:
+        return data[offset], offset + 1
     value = shift = 0
     for byte in data[offset : offset + 10]:
         value |= (byte & 0x7F) << shift

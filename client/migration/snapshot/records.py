@@ -57,6 +57,11 @@ class Records:
         prefix = self.prefix + prefix
         return (self._archive.names[position][len(prefix) :] for position in self._archive.find_prefix(prefix))
 
+    def size(self, name: str) -> int:
+        """Return the encrypted size of a record in bytes, or 0 if the record does not exist."""
+        position = self._archive.find(self.prefix + name)
+        return 0 if position is None else self._archive.size(position)
+
     def read(self, name: str) -> bytes:
         """Return a record's plaintext. Raises MalformedRecord if the record does not exist."""
         position = self._archive.find(self.prefix + name)

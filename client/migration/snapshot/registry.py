@@ -6,12 +6,21 @@ from collections.abc import Iterator, Mapping
 
 from holdfast.client.migration.snapshot.layout import Mount, Table
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
-from holdfast.client.migration.snapshot.translators import audit, cors, internals, mounts, namespaces, policies, quotas
+from holdfast.client.migration.snapshot.translators import (
+    audit,
+    cors,
+    internals,
+    kv,
+    mounts,
+    namespaces,
+    policies,
+    quotas,
+)
 from holdfast.client.migration.snapshot.translators.engines import TRANSLATORS, leases
 
 ENGINES: dict[str, Translator] = {
     **TRANSLATORS,
-    "kv": lambda _: (),
+    "kv": kv.translate,
 }
 """The translator for each type of secrets engine. It receives the scope of one mount."""
 

@@ -49,7 +49,7 @@ class Step:
     names: Sequence[str]
     path: str
     data: Mapping[str, Any] = field(repr=False)
-    operation: Literal["write", "delete"] = "write"
+    operation: Literal["write", "patch", "delete"] = "write"
     batch_field: str = ""
     concurrent: bool = False
     restriction: bool = False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from collections.abc import Sequence
@@ -15,8 +14,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from holdfast.client.migration.snapshot.archive import Archive
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, SnapshotError
 from holdfast.client.migration.snapshot.protobuf import Message
-
-KEY_BYTES = 32
+from holdfast.client.migration.snapshot.unseal_keys import KEY_BYTES
 
 
 class DecryptionFailed(SnapshotError):
@@ -58,39 +56,26 @@ class SealConfig:
 
 
 class ShamirSeal:
-    """A seal whose key is combined from unseal keys."""
+    """A seal whose key, `cipher`, is combined from unseal keys."""
 
     def __init__(self, shares: Sequence[bytes], threshold: int) -> None:
         shares = list(dict.fromkeys(shares))
         if len(shares) < threshold:
-            raise SnapshotError(f"the snapshot needs {threshold} different unseal keys, but got {len(shares)}.")
-        self._cipher = AESGCM(combine_shares(shares))
+            raise SnapshotError(
+                f"too few different unseal keys: the snapshot needs {threshold}, and {len(shares)} were given."
+            )
+        self.cipher = AESGCM(combine_shares(shares))
 
     def decrypt(self, blob: bytes) -> bytes:
         """Decrypt a value whose first field has the nonce, the ciphertext and the tag."""
         try:
             sealed = Message(blob).blob(1)
-            return self._cipher.decrypt(sealed[:12], sealed[12:], None)
+            return self.cipher.decrypt(sealed[:12], sealed[12:], None)
         except (InvalidTag, ValueError):
             raise DecryptionFailed(
                 "the unseal keys do not decrypt this snapshot. Use the keys that were valid when the snapshot was"
-                " taken, and check each for typing errors."
+                " taken, and check each for typing errors. Recovery keys cannot decrypt a snapshot."
             ) from None
-
-
-def parse_share(text: str, description: str) -> bytes:
-    """Decode an unseal key in hexadecimal or base64. `description` names the key in the error."""
-    text = text.strip()
-    try:
-        share = bytes.fromhex(text) if len(text) >= 2 * KEY_BYTES else base64.b64decode(text, validate=True)
-    except ValueError:
-        share = b""
-    if len(share) not in (KEY_BYTES, KEY_BYTES + 1):
-        raise SnapshotError(
-            f"{description} is not an unseal key: expected 44 base64 characters, or 64 or 66 hexadecimal digits."
-            " Decrypt a PGP-encrypted key first."
-        )
-    return share
 
 
 def combine_shares(shares: Sequence[bytes]) -> bytes:
