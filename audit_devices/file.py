@@ -8,7 +8,8 @@ With `file_path=stdout` the lines go to the node's standard output, for containe
 a new hash chain. The node's own log goes to standard error.
 
 Worker process N writes its own file beside the node's: `audit.worker-N.log` for `audit.log`. If it cannot open that
-file, the main process writes the worker's entries to the node's file.
+file, the main process writes the worker's entries to the node's file. Audit search relies on these names and on the
+numbers of rotated files (`core/audit_search/log_files.py`).
 """
 
 from __future__ import annotations
@@ -71,8 +72,13 @@ class FileDevice:
 
     def folder(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
         """Return the directory that the device writes to, or None for standard output."""
+        file = self.log_file(options, node_id=node_id)
+        return None if file is None else file.parent
+
+    def log_file(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
+        """Return the node's current log file, or None for standard output."""
         settings = _Settings(options, node_id)
-        return None if settings.to_stdout else settings.path.parent
+        return None if settings.to_stdout else settings.path
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options, node_id)

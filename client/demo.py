@@ -27,6 +27,7 @@ from holdfast.client.local_node import LOOPBACK, LocalClusterError, LocalNode, P
 
 SHARES_FILE = "INSECURE-shares.txt"
 ENVIRONMENT_FILE = "env.sh"
+AUDIT_FOLDER = "audit"
 RESTART_AFTER_S = 3.0
 REFRESH_S = 1.0
 DRAWS = 4
@@ -148,6 +149,7 @@ class Demo:
             self.cluster.unseal(node, shares)
             print(f"{node.node_id} unsealed")
         print(f"{self.cluster.wait_serving().node_id} leads")
+        self._enable_audit_log()
         if not initialized:
             certs = self.cluster.certs_dir
             self._show("operator", "pki", "import-ca", f"-cert={certs / 'ca.crt'}", f"-key={certs / 'ca.key'}")
@@ -198,6 +200,14 @@ class Demo:
             " person and store none of them with the data."
         )
 
+    def _enable_audit_log(self) -> None:
+        """Enable a small, rotated audit log for audit search, unless the cluster has had one."""
+        folder = self.cluster.directory.resolve() / AUDIT_FOLDER
+        if not folder.exists():
+            folder.mkdir(mode=0o700)
+            options = f"file_path={folder}/{{node_id}}.log", "rotate_bytes=16MiB", "rotate_max_files=4"
+            self._show("audit", "enable", "-path=demo", "file", *options)
+
     def _show(self, *arguments: str) -> None:
         """Print and run a `holdfast` command."""
         print(f"\n$ holdfast {shlex.join(arguments)}", flush=True)
@@ -218,6 +228,7 @@ To talk to it, paste in another terminal, in this folder:
   . {self.environment_file}
   holdfast kv put secret/myapp/api key=s3cr3t
   holdfast kv get secret/myapp/api
+  holdfast audit search -path='secret/*'
   holdfast operator raft list-peers
 
 Kill a node, see the others go on, and unseal it once it has been started again (after {RESTART_AFTER_S:.0f} s):

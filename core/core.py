@@ -22,7 +22,12 @@ from holdfast.cluster.raft.consensus import Consensus, Outcome, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
 from holdfast.core import audit, tokens
+from holdfast.core.access.engine import AccessAnalysisEngine
+from holdfast.core.access.evaluator import Services
 from holdfast.core.audit import AuditSource, AuditTrail
+from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.audit_search.engine import AuditSearchEngine
+from holdfast.core.audit_search.node import NodeSearch
 from holdfast.core.background.worker_pool import (
     AUTHENTICATED_WAITING_MAX,
     EXTERNAL_CALLS_MAX,
@@ -69,6 +74,7 @@ from holdfast.core.policy.engine import policy_mounts
 from holdfast.core.policy.imported import policy_import_mounts
 from holdfast.core.policy.passwords import password_mounts
 from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.policy.validation import validation_mounts
 from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
@@ -127,6 +133,7 @@ class Core:
     """Constructs the stages of the request path and runs requests through them.
 
     barrier: returns the open barrier; raises Uninitialized or Sealed.
+    audit_search: searches the audit logs. Without it, a search finds no device that it can read.
     system: additional system mounts.
     check_side_effects: raises Unavailable while this cluster must not change external systems.
     check_disk_space: raises NoSpace when secrets engines must not store more data.
@@ -147,6 +154,7 @@ class Core:
         methods: Mapping[str, Engine] | None = None,
         forwarder: Forwarder,
         audit: AuditSource,
+        audit_search: ClusterSearch | None = None,
         system: Sequence[SystemMount] = (),
         runtime: Runtime,
         lease_quotas: LeaseQuotas,
@@ -176,6 +184,12 @@ class Core:
         network = network or NetworkGuard(runtime=runtime)
         mounts += [*lockout_mounts(), *network_mounts(network, node_id, self._find_rule_problem), *namespace_mounts()]
         mounts += lease_mounts(engines, check_side_effects)
+        search = audit_search or ClusterSearch(NodeSearch(node_id, {}, lambda: self._committer.transaction()))
+        analysis = Services(
+            policies, batch, search, lambda *query: router.find(*query), lambda *query: router.mounted(*query)
+        )
+        mounts += [*AuditSearchEngine(search).mounts(), *AccessAnalysisEngine(analysis).mounts()]
+        mounts += validation_mounts(policies)
         mounts += [
             *quota_mounts(lease_quotas),
             *wrapping_mounts(),

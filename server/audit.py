@@ -1,4 +1,4 @@
-"""Node-level auditing: events without a request, device tests, and step-down of a leader that cannot audit."""
+"""Node-level auditing: events without a request, device tests, search, and step-down of a leader that cannot audit."""
 
 from __future__ import annotations
 
@@ -19,8 +19,11 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.devices import TEST_S, AuditDevices
 from holdfast.core.audit.table import Device
+from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.audit_search.node import NodeSearch
 from holdfast.core.plugin.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
+from holdfast.server.audit_search import SearchPeers
 from holdfast.server.forwarding import call_member
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.telemetry.metrics import Metrics
@@ -64,10 +67,14 @@ class Auditing:
             {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
             node_id=node_id,
             runtime=runtime,
-            on_failure=metrics.audit_failure,
+            on_failure=self._device_failed,
             on_outage=self._outage,
             elsewhere=self._elsewhere,
         )
+        self._local_search = NodeSearch(node_id, self.devices.types, lambda: Transaction(consensus, barrier()))
+        peers = SearchPeers(self._local_search, calls, self._other_members, runtime.on_fatal)
+        self.search = ClusterSearch(self._local_search, peers)
+        self._metrics = metrics
         self._consensus = consensus
         self._barrier = barrier
         self._runtime = runtime
@@ -88,10 +95,17 @@ class Auditing:
             await asyncio.wait(set(self._tasks))
         await self.devices.close()
 
+    def _other_members(self) -> list[str]:
+        return sorted({peer.member.node_id for peer in self._consensus.status().peers} - {self._node_id})
+
+    def _device_failed(self, device: str, error: str) -> None:
+        self._metrics.audit_failure(device, error)
+        self._local_search.note_failure(device, self._runtime.now())
+
     async def _elsewhere(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
         """Test a device on the other members. Return the failures by node id, and the ids of unreachable members."""
         payload = msgspec.msgpack.encode(_Test(path, device))
-        others = sorted({peer.member.node_id for peer in self._consensus.status().peers} - {self._node_id})
+        others = self._other_members()
 
         async def ask(node_id: str) -> str | None:
             try:

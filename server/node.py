@@ -352,6 +352,7 @@ class Node:
                 has_auth_plugins=any(plugin.kind == "auth" and not plugin.builtin for plugin in self._plugins),
             ),
             audit=self._auditing.devices,
+            audit_search=self._auditing.search,
             system=[
                 *audit_mounts(self._auditing.devices),
                 *catalog_mounts(self._plugins, sorted(self._auditing.devices.types)),

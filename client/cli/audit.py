@@ -1,4 +1,4 @@
-"""`holdfast audit`: manages audit devices and verifies audit logs."""
+"""`holdfast audit`: manages audit devices, and searches and verifies audit logs."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.audit_chain import Chains
+from holdfast.client.cli.audit_search import search
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.errors import EXIT_REMOTE
@@ -16,14 +17,17 @@ from holdfast.client.cli.output import table
 
 @click.group("audit", cls=Group, context_settings=SETTINGS)
 def audit() -> None:
-    """Manage audit devices and verify audit logs.
+    """Manage audit devices, and search and verify audit logs.
 
     \b
     Examples:
       holdfast audit enable file file_path=/var/log/holdfast/audit.log
-      holdfast audit list
+      holdfast audit search -path=secret/data/billing/db
       holdfast audit verify /var/log/holdfast/audit.log
     """
+
+
+audit.add_command(search)
 
 
 @audit.command(cls=Command, context_settings=SETTINGS)

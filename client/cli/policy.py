@@ -1,4 +1,4 @@
-"""`holdfast policy`: manages ACL policies and explains denials."""
+"""`holdfast policy`: manages ACL policies, explains denials and analyzes access."""
 
 from __future__ import annotations
 
@@ -9,9 +9,12 @@ from typing import Any
 
 import click
 
+from holdfast.client.cli.access_analysis import format_draft_effect, format_path_access
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
+from holdfast.client.cli.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
+from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.logical import path_of_api
 from holdfast.client.cli.output import table
 from holdfast.client.cli.text import without_mark
@@ -165,13 +168,8 @@ def why_denied(
         raise LocalError(
             "specify the token with -accessor=ACCESSOR, or the policies with -policies=NAME,...", field="-accessor"
         )
-    with app.client() as client:
-        resolved = path_of_api(app, client, path, listed=operation == "list")
-    if resolved is not None:
-        mount, path = resolved
-        app.caution(f"{mount} is a KV version 2 mount, so the API path that a policy must name is {path}.")
     request: dict[str, Any] = {
-        "path": path,
+        "path": _policy_path(app, path, operation),
         "operation": operation,
         "accessor": accessor,
         "policies": ",".join(policies),
@@ -182,6 +180,85 @@ def why_denied(
         request["wrap_ttl"] = wrap_ttl
     explanation = app.write("sys/why-denied", request)
     app.show(explanation, lambda: _format_explanation(explanation))
+
+
+@policy.command(cls=Command, context_settings=SETTINGS)
+@click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
+@pass_app
+def validate(app: App, file: str) -> int:
+    """Check a policy file without writing it.
+
+    Prints each error and warning with its line. Exits with 2 if `holdfast policy write` would reject the policy.
+
+    \b
+    Example:
+      holdfast policy validate web-app.hcl
+    """
+    result = app.write("sys/policy-validate", {"policy": _read(file)})
+    lines = [
+        ":".join(map(str, filter(None, (file, problem["line"], problem["column"]))))
+        + f": {problem['severity']}: {problem['message']}"
+        for problem in result["problems"]
+    ]
+    app.show(result, lambda: "\n".join(lines) or "The policy is valid.")
+    return 0 if result["valid"] else EXIT_REMOTE
+
+
+@policy.command(cls=Command, context_settings=SETTINGS)
+@click.argument("name", shell_complete=completers.policies)
+@click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
+@period_options("24h")
+@click.option("--limit", type=int, metavar="N", help="Maximum number of changed requests to show.  [default: 100]")
+@pass_app
+def simulate(app: App, name: str, file: str, **parameters: Any) -> None:
+    """Show which recent requests a draft policy would newly deny or allow.
+
+    Replays the audit log's requests by tokens with the policy NAME, with FILE in its place. Nothing is written. An
+    empty FILE checks the policy's deletion. The result is "unknown" where it depends on a hashed parameter value.
+    Requires "sudo" on sys/access-analysis/policy.
+
+    \b
+    Examples:
+      holdfast policy simulate web-app web-app.hcl
+      holdfast policy simulate -start=168h web-app /dev/null
+    """
+    effect = query_cluster(app, "sys/access-analysis/policy", {"name": name, "policy": _read(file), **parameters})
+    app.show(effect, lambda: format_draft_effect(effect))
+    warn_of_gaps(app, effect)
+
+
+@policy.command("who-can", cls=Command, context_settings=SETTINGS)
+@click.argument("path", shell_complete=completers.any_path)
+@click.option(
+    "--operation",
+    default="read",
+    help="Operation to check: create, read, update, patch, delete or list.  [default: read]",
+)
+@click.option("--limit", type=int, metavar="N", help="Maximum number of rows of each kind.  [default: 100]")
+@pass_app
+def who_can(app: App, path: str, operation: str, limit: int | None) -> None:
+    """Show the policies, groups, entities, roles and tokens that can access a path.
+
+    Requires "sudo" on sys/access-analysis/path.
+
+    \b
+    Examples:
+      holdfast policy who-can secret/data/billing/db
+      holdfast policy who-can -operation=update pki/issue/web
+    """
+    request = {"path": _policy_path(app, path, operation), "operation": operation, "limit": limit}
+    access = query_cluster(app, "sys/access-analysis/path", request)
+    app.show(access, lambda: format_path_access(access))
+
+
+def _policy_path(app: App, path: str, operation: str) -> str:
+    """Return the API path that a policy must name, which differs from a `holdfast kv` path on KV version 2."""
+    with app.client() as client:
+        resolved = path_of_api(app, client, path, listed=operation == "list")
+    if resolved is None:
+        return path
+    app.caution(f"{resolved[0]} is a KV version 2 mount, so the API path that a policy must name is {resolved[1]}.")
+    return resolved[1]
 
 
 def _read(file: str) -> str:

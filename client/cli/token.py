@@ -6,7 +6,9 @@ from typing import Any
 
 import click
 
+from holdfast.client.cli.access_analysis import format_token_access
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, hidden, ignored_yes_option, pass_app
+from holdfast.client.cli.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.auth_output import show_auth
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
@@ -247,6 +249,31 @@ def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
             response = client.logical.write("sys/capabilities-self", {"paths": [path]})
     granted = (response.data or {})["capabilities"]
     app.show(granted, lambda: ", ".join(granted))
+
+
+@token.command(cls=Command, context_settings=SETTINGS)
+@_token
+@_accessor
+@period_options("720h")
+@click.option("--limit", type=int, metavar="N", help="Maximum number of rows in each table.  [default: 100]")
+@pass_app
+def analyze(app: App, named: str | None, accessor: str, **parameters: Any) -> None:
+    """Show what a token can reach and what it has read, even after it was revoked.
+
+    `-` reads the token from standard input. Requests that were sent after the revocation are found only by the token,
+    not by its accessor. Requires "sudo" on sys/access-analysis/token.
+
+    \b
+    Examples:
+      holdfast token analyze -accessor=ACCESSOR
+      holdfast token analyze -start=48h - < leaked-token.txt
+    """
+    if named is None and not accessor:
+        raise LocalError("specify the token, or its accessor with -accessor=ACCESSOR.", field="-accessor")
+    request = {"token": _target_token(app, named, accessor), "accessor": accessor, **parameters}
+    report = query_cluster(app, "sys/access-analysis/token", request)
+    app.show(report, lambda: format_token_access(report))
+    warn_of_gaps(app, report)
 
 
 def _target_token(app: App, arguments: str | None, accessor: str, *, ask: bool = False) -> str:

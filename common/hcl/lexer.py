@@ -44,7 +44,8 @@ class HclError(Exception):
     def located(self, text: str) -> InvalidArgument:
         """Return an InvalidArgument for the field "policy", with the line and column."""
         line, column = Lines(text).line_and_column(self.at)
-        return InvalidArgument(f"line {line}, column {column}: {self.what}", field="policy")
+        position = {"line": str(line), "column": str(column)}
+        return InvalidArgument(f"line {line}, column {column}: {self.what}", field="policy", details=position)
 
 
 class Lines:

@@ -33,8 +33,9 @@ def audit_caller(
     policies: tuple[str, ...] = (),
     entity_id: str = "",
     identity_policies: tuple[str, ...] = (),
+    namespace_id: str = "",
 ) -> AuditCaller:
-    """Build and encode the caller part of an entry."""
+    """Build and encode the caller part of an entry. namespace_id: the namespace of the token and of its policies."""
     fields = {
         "client_token": token,
         "accessor": accessor,
@@ -42,6 +43,7 @@ def audit_caller(
         "policies": policies,
         "entity_id": entity_id,
         "identity_policies": identity_policies,
+        **({"token_namespace": namespace_id} if namespace_id else {}),
     }
     return AuditCaller(token, policies, msgspec.Raw(msgspec.json.encode(fields)))
 

@@ -155,8 +155,11 @@ class Router:
         }
         self._system_depths = sorted({len(segments) for segments in self._system}, reverse=True)
         self._read_only_segments = frozenset(
-            spec.pattern.split("/")[0]
-            for patterns in (*self._compiled.values(), *(compiled for _, compiled in self._system.values()))
+            segment or spec.pattern.split("/")[0]
+            for segment, patterns in (
+                *(("", patterns) for patterns in self._compiled.values()),
+                *((_sys_name(mount), patterns) for mount, patterns in self._system.values()),
+            )
             for _, spec in patterns
             if any(operation.writes and declared.reads for operation, declared in spec.operations.items())
         )
@@ -311,6 +314,11 @@ def _endpoint(mount: Mount | None, mount_path: str, spec: PathSpec) -> Endpoint:
         return Endpoint(mount_path.removesuffix("/"), spec.pattern)
     name, _, below = mount_path.partition("/")  # sys/ consists of many system mounts
     return Endpoint(name, (below + spec.pattern).removesuffix("/"))
+
+
+def _sys_name(mount: SystemMount) -> str:
+    """Return the segment after `sys/` in a mount's path, or "" for a mount elsewhere."""
+    return mount.path.split("/")[1] if mount.path.startswith("sys/") else ""
 
 
 def _prefix(mount: SystemMount, scope: Scope) -> str:

@@ -179,3 +179,12 @@ class WritesFiles(Protocol):
         """Return the directory that a device with these options writes to, or None if it is not on a known
         local disk."""
         ...
+
+
+@runtime_checkable
+class WritesLogFile(Protocol):
+    """An audit device type whose log `sys/audit-search` can read. It names its files as the file device does."""
+
+    def log_file(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
+        """Return the current file of the node's main process, or None if a device with these options has no file."""
+        ...

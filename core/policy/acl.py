@@ -303,6 +303,11 @@ class _Compiled:
             self.trie.add(pattern, granted)
 
 
+def decide_by_rule(decision: Decision, rule: MergedRules, access: AccessRequest) -> Decision:
+    """Return the decision that another rule would make in place of a decision's deciding rule."""
+    return Decision(*_evaluate(rule, access), rule, decision.considered)
+
+
 def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capability | None, str]:
     if Capability.DENY in granted.capabilities:
         return Reason.DENIED, None, "the rule denies all access to this path"

@@ -35,7 +35,7 @@ async def evaluate(
     """Return the first denial of a request, or else the decision for its own path. match: finds a path's route."""
     operation = access.operation
     found = match(access.path, operation)
-    spec = _operation_spec(found, operation)
+    spec = operation_spec(found, operation)
     if found is None or spec is None:
         return Outcome(await decide(access), access.path)
     access = msgspec.structs.replace(access, fields=spec.fields, sudo=found.spec.sudo)
@@ -49,7 +49,7 @@ async def evaluate(
     for effect in declared_effects(found.spec, spec.effects, operation, found.fields, access.data):
         path = effect.full_path(found.mount_path)
         path = path.removesuffix("/") + "/" if effect.operation is Operation.LIST else path
-        canonical = _operation_spec(match(path, effect.operation), effect.operation)
+        canonical = operation_spec(match(path, effect.operation), effect.operation)
         query = msgspec.structs.replace(
             access, path=path, operation=effect.operation, sudo=False, fields=canonical.fields if canonical else {}
         )
@@ -65,7 +65,8 @@ async def evaluate(
     return Outcome(own, access.path, pending)
 
 
-def _operation_spec(found: MatchedPath | None, operation: Operation) -> OperationSpec | None:
+def operation_spec(found: MatchedPath | None, operation: Operation) -> OperationSpec | None:
+    """Return the declaration that serves an operation on a route, if any."""
     if found is None:
         return None
     operations = found.spec.operations

@@ -15,6 +15,7 @@ from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
+from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.core import Core
@@ -61,6 +62,7 @@ class CoreNode:
         forwarder: Any = None,
         engines: Sequence[Engine] = (),
         audit: AuditSource | None = None,
+        audit_search: ClusterSearch | None = None,
         system: Sequence[SystemMount] = (),
         policy: Policy | None = None,
         limits: Limits | None = None,
@@ -98,6 +100,7 @@ class CoreNode:
             methods={method.type: method for method in (UserpassMethod(), ApproleMethod(), *methods)},
             forwarder=self.forwarder,
             audit=audit or AuditBroker(()),
+            audit_search=audit_search,
             system=system,
             runtime=self.runtime,
             policy=policy,

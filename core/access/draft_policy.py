@@ -1,0 +1,285 @@
+"""Replays recent requests against the stored policies and against a draft, and reports the decisions that differ."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import enum
+from dataclasses import dataclass
+from datetime import datetime
+from time import monotonic
+from typing import Any, NamedTuple
+
+import msgspec
+
+from holdfast.common.hcl import plain
+from holdfast.core.access.evaluator import Evaluation, Routes, Services, Unknowns
+from holdfast.core.access.token_access import load_entity, token_scope
+from holdfast.core.audit_search.lines import parse_address
+from holdfast.core.audit_search.messages import DENIED, SUCCESS, Filter, Query, Result
+from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces.table import Namespaces, stored_namespaces
+from holdfast.core.plugin import HandlerContext, Operation
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
+from holdfast.core.policy.conditions import Conditions
+from holdfast.core.policy.names import WRAPPING_POLICY
+from holdfast.core.policy.store import policy_name
+from holdfast.core.policy.templates import Subject
+from holdfast.core.tokens import ROOT_POLICY
+from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.transaction import Transaction
+
+DEFAULT_HOURS = 24
+
+_SEARCH_SHARE = 0.6
+"""The part of the remaining time that a search of the audit log may use. Evaluation uses the rest."""
+
+_REQUESTS_PER_ITERATION = 8
+"""The number of distinct requests that are evaluated before yielding to other tasks."""
+
+_PUTS = (Operation.CREATE, Operation.UPDATE)
+
+
+class Change(enum.StrEnum):
+    """How a draft changes the decision on a request, in the order in which changes are reported."""
+
+    NEWLY_DENIED = "newly_denied"
+    UNKNOWN = "unknown"
+    NEWLY_ALLOWED = "newly_allowed"
+    UNCHANGED = "unchanged"
+
+
+class _Request(NamedTuple):
+    """What the audit log shows of a request. The names are those of `lines.GROUP_FIELDS`.
+
+    The client's address and the time are loaded only if a rule depends on them, because they multiply the groups.
+    """
+
+    namespace: str
+    path: str
+    operation: str
+    display_name: str
+    entity_id: str
+    outcome: str
+    policies: tuple[str, ...]
+    token_namespace: str
+    parameters: str
+    wrap_ttl: int
+    effect_paths: tuple[str, ...]
+    remote_address: str = ""
+    minute: str = ""
+
+
+_OPTIONAL = tuple(_Request._field_defaults)
+_ALWAYS = _Request._fields[: -len(_OPTIONAL)]
+
+
+class _Verdict(NamedTuple):
+    """A change and its explanation. line: the line of the draft's deciding rule, or 0."""
+
+    change: Change
+    detail: str = ""
+    line: int = 0
+
+
+_UNCHANGED = _Verdict(Change.UNCHANGED)
+
+
+@dataclass(frozen=True)
+class _Side:
+    """The best decision that one set of policies can reach, and the constraints that it assumes to be met."""
+
+    decision: Decision
+    assumptions: list[tuple[Any, ...]]
+
+    @property
+    def level(self) -> int:
+        """2 if the request is allowed, 1 if it needs MFA or approval, and 0 if it is denied."""
+        return 2 if self.decision.allowed else int(self.decision.reason in (Reason.SECOND_FACTOR, Reason.APPROVAL))
+
+    @property
+    def is_certain(self) -> bool:
+        """Whether the decision is the same whatever the unknown details are."""
+        return not self.level or not self.assumptions
+
+
+async def analyze_draft(services: Services, ctx: HandlerContext, txn: Transaction) -> dict[str, Any]:
+    """Compare a draft with the stored policy of the same name, on the requests of the tokens that had that policy."""
+    deadline = monotonic() + requested_timeout_s(ctx)
+    name = policy_name(ctx.data["name"].lower())
+    if name in (ROOT_POLICY, WRAPPING_POLICY):
+        raise InvalidArgument(f"the policy {name} cannot be changed", field="name")
+    rules = await services.policies.parse(plain(ctx.data["policy"]))
+    draft = await asyncio.to_thread(Acl, {name: rules})
+    start, end = requested_period(ctx, DEFAULT_HOURS)
+    replay = _Replay(services, txn, ctx.scope, await stored_namespaces(txn), name, draft)
+    while True:  # at most once more for each optional field
+        fields = (*_ALWAYS, *sorted(replay.needed_fields))
+        query = Query(filter=Filter(policy=name), start=start, end=end, groupings=(fields,))
+        result = await services.search.search(txn, ctx.scope, query, max(0, deadline - monotonic()) * _SEARCH_SHARE)
+        if (report := await replay.run(fields, result, deadline, ctx.data["limit"])) is not None:
+            return report | describe_coverage(query, result)
+
+
+class _Replay:
+    """Evaluates logged requests with and without the draft. needed_fields: the optional fields that rules depend on."""
+
+    def __init__(
+        self, services: Services, txn: Transaction, scope: Scope, namespaces: Namespaces, name: str, draft: Acl
+    ) -> None:
+        self._services, self._txn, self._scope, self._namespaces = services, txn, scope, namespaces
+        self._name, self._draft = name, draft
+        self.needed_fields: set[str] = set()
+        for rule in (source.rule for merged in draft.merged_rules().values() for source in merged.sources):
+            self._note_conditions(() if rule.conditions is None else (rule.conditions,))
+
+    async def run(self, fields: tuple[str, ...], result: Result, deadline: float, limit: int) -> dict[str, Any] | None:
+        """Return the report, or None if the groups lack a field that a rule depends on."""
+        counts = dict.fromkeys(Change, 0)
+        counts[Change.UNKNOWN] = skipped = result.total - sum(group.count for group in result.groups[0])
+        changes: dict[tuple[Any, ...], dict[str, Any]] = {}
+        for index, group in enumerate(result.groups[0]):
+            if monotonic() > deadline:
+                counts[Change.UNKNOWN] += group.count
+                skipped += group.count
+                continue
+            if index % _REQUESTS_PER_ITERATION == 0:
+                await asyncio.sleep(0)
+            request = _Request(**dict(zip(fields, group.key, strict=True)))
+            verdict = await self._txn.unchecked(self._compare(request))
+            if not self.needed_fields.issubset(fields):
+                return None
+            if verdict is None:
+                continue
+            counts[verdict.change] += group.count
+            if verdict.change is not Change.UNCHANGED:
+                about = dict(zip(_ALWAYS[:5], request[:5], strict=True)) | {"detail": verdict.detail}
+                new = {"change": verdict.change.value, **about, "line": verdict.line, "count": 0, "last": ""}
+                change = changes.setdefault((*request[:5], *verdict), new)
+                change["count"], change["last"] = change["count"] + group.count, max(change["last"], group.last)
+        order = list(Change)
+        ranked = sorted(changes.values(), key=lambda change: (order.index(change["change"]), -change["count"]))
+        return {
+            "requests": sum(counts.values()),
+            **{change.value: count for change, count in counts.items()},
+            "not_evaluated": skipped,
+            "changes": ranked[:limit],
+            "truncated": bool(skipped) or len(ranked) > limit,
+        }
+
+    async def _compare(self, request: _Request) -> _Verdict | None:
+        """Return how the draft changes a decision, or None if this namespace's policy does not govern the request."""
+        caller_scope = token_scope(self._namespaces, request.token_namespace, request.namespace)
+        if caller_scope != self._scope and (caller_scope is not None or request.token_namespace):
+            return None  # a policy with the same name in another namespace
+        target = self._namespaces.scope(request.namespace)
+        if target is None:
+            return _Verdict(Change.UNKNOWN, "the request's namespace has been deleted")
+        routes, operation = await Routes.load(self._services, self._txn, target), Operation(request.operation)
+        route = routes.match(request.path, operation)
+        if route is not None and (route.spec.unauthenticated or route.spec.every_token):
+            return None
+        if ROOT_POLICY in request.policies:
+            return _UNCHANGED
+        operations: tuple[Operation, ...] = (operation,)
+        if operation in _PUTS and route is not None:  # the log does not say whether the target existed
+            operations = _PUTS if route.spec.exists is not None else (Operation.UPDATE,)
+        verdict = await self._evaluate(request, routes, operations)
+        if caller_scope is None and verdict.change is not Change.UNCHANGED:
+            return _Verdict(Change.UNKNOWN, "an older release did not record which namespace the token belongs to")
+        return verdict
+
+    async def _evaluate(self, request: _Request, routes: Routes, operations: tuple[Operation, ...]) -> _Verdict:
+        policies, others = self._services.policies, [name for name in request.policies if name != self._name]
+        stored = await policies.acl(self._txn, self._scope, request.policies)
+        drafted = Acl.union([await policies.acl(self._txn, self._scope, others), self._draft])
+        entity = await load_entity(self._txn, self._scope, request.entity_id)
+        subject, prefix = entity and entity.subject, routes.scope.path.removeprefix(self._scope.path)
+        unknowns = Unknowns(values=True, names=not request.parameters, wrapping=request.outcome != SUCCESS)
+        pairs: list[tuple[_Side, _Side]] = []
+        for operation in operations:
+            sides = []
+            for acl in (stored, drafted):
+                evaluation = Evaluation(policies, acl, subject, prefix, unknowns)
+                outcome = await evaluation.run(routes, _to_access(request, operation))
+                for rule in evaluation.rules:
+                    self._note_conditions(rule.conditions)
+                sides.append(_Side(outcome.decision, evaluation.assumptions))
+            pairs.append((sides[0], sides[1]))
+        if request.outcome != DENIED:  # the target's state was one in which the stored policies allow the request
+            pairs = [pair for pair in pairs if pair[0].level] or pairs
+        verdicts = [self._judge(request, *pair) for pair in pairs]
+        if any(verdict.change is not verdicts[0].change for verdict in verdicts):
+            return _Verdict(Change.UNKNOWN, "the audit log does not show whether the request was a create or an update")
+        paths = [prefix + path for path in (request.path, *request.effect_paths)]
+        if request.entity_id and entity is None and _depends_on_subject(stored, drafted, paths):
+            return _Verdict(Change.UNKNOWN, "a template may match, and the caller's entity is deleted or disabled")
+        may_be_served = verdicts[0].change is not Change.NEWLY_DENIED and any(after.level for _, after in pairs)
+        if may_be_served and await self._handler_checks_differ(request, routes, (stored, drafted), subject, prefix):
+            return _Verdict(Change.UNKNOWN, "the draft changes the rule on a path that this request affects indirectly")
+        return verdicts[0]
+
+    async def _handler_checks_differ(
+        self, request: _Request, routes: Routes, acls: tuple[Acl, Acl], subject: Subject | None, prefix: str
+    ) -> bool:
+        """Return whether the rules differ on an object that only the request's handler could name, as in an import."""
+        route = routes.match(request.path, Operation(request.operation)) if request.effect_paths else None
+        specs = () if route is None else route.spec.operations.values()
+        if not any(declared.via.in_handler for spec in specs for declared in spec.effects):
+            return False
+        evaluations = [Evaluation(self._services.policies, acl, subject, prefix) for acl in acls]
+        for index, path in enumerate(request.effect_paths, 1):
+            before, after = [(await one.decide(AccessRequest(path, Operation.READ))).deciding for one in evaluations]
+            if _restrictions(before) != _restrictions(after):
+                return True
+            if index % _REQUESTS_PER_ITERATION == 0:
+                await asyncio.sleep(0)
+        return False
+
+    def _judge(self, request: _Request, before: _Side, after: _Side) -> _Verdict:
+        """Compare two decisions. If the first depends on unknown details, the recorded outcome settles it."""
+        rule = after.decision.deciding
+        line = next((source.rule.line for source in (rule.sources if rule else ()) if source.policy == self._name), 0)
+        is_same_reason = before.decision.reason is after.decision.reason
+        if not (before.level or after.level) or (is_same_reason and before.assumptions == after.assumptions):
+            return _UNCHANGED
+        before_level = before.level if before.is_certain or request.outcome != DENIED else 0
+        if after.level < before_level or (after.level == before_level == 1 and not is_same_reason):
+            return _Verdict(Change.NEWLY_DENIED, after.decision.detail, line)
+        if not after.is_certain:
+            subject = "the wrapping TTL" if after.assumptions[0][0] == "wrapping" else "parameter values"
+            return _Verdict(Change.UNKNOWN, f"the rule restricts {subject}, which the audit log does not show", line)
+        if after.level > before_level:
+            return _Verdict(Change.NEWLY_ALLOWED, after.decision.detail or "the rule allows it", line)
+        return _UNCHANGED
+
+    def _note_conditions(self, conditions: tuple[Conditions, ...]) -> None:
+        if any(condition.networks for condition in conditions):
+            self.needed_fields.add("remote_address")
+        if any(condition.windows for condition in conditions):
+            self.needed_fields.add("minute")
+
+
+def _to_access(request: _Request, operation: Operation) -> AccessRequest:
+    parameters = msgspec.json.decode(request.parameters or "{}")
+    if not operation.writes and parameters == {"watch": True}:  # the mark of a watch, which is authorized like a read
+        parameters = {}
+    return AccessRequest(
+        request.path,
+        operation,
+        parameters,
+        wrap_s=request.wrap_ttl or None,
+        address=f"{parse_address(request.remote_address) or ''}:0",
+        now=datetime.fromisoformat(f"{request.minute}Z") if request.minute else None,
+    )
+
+
+def _restrictions(rule: MergedRules | None) -> object:
+    """Return a rule without its position in a policy, for comparison."""
+    return rule and dataclasses.replace(rule, sources=())
+
+
+def _depends_on_subject(stored: Acl, drafted: Acl, paths: list[str]) -> bool:
+    """Return whether a template might match one of the paths."""
+    return any(acl.depends_on_subject(path) for acl in (stored, drafted) for path in paths)

@@ -1,0 +1,270 @@
+"""Parses audit log lines, and decides whether they match a filter."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from operator import attrgetter
+from typing import Annotated, Any
+
+import msgspec
+
+from holdfast.core.audit_search.messages import DENIED, ERROR, HASH_PREFIX, SUCCESS, Entry, Filter
+
+FULL_LINE_BYTES_MAX = 64 * 1024
+"""The longest log line that is returned whole."""
+
+_EFFECTS_MAX = 16
+"""The number of effects in an entry's summary."""
+
+_CLEAR_VALUE_BYTES_MAX = 256
+"""The longest unhashed parameter value that is part of a group's key. A longer one is treated as hashed."""
+
+_DENIALS = frozenset(("PERMISSION_DENIED", "UNAUTHENTICATED"))
+
+MALFORMED = (msgspec.MsgspecError, ValueError, RecursionError)
+"""The errors that parsing a damaged line can raise."""
+
+
+class _Auth(msgspec.Struct, frozen=True, gc=False):
+    client_token: str = ""
+    accessor: str = ""
+    display_name: str = ""
+    policies: tuple[str, ...] = ()
+    entity_id: str = ""
+    identity_policies: tuple[str, ...] = ()
+    token_namespace: str = ""
+
+
+class _Namespace(msgspec.Struct, frozen=True, gc=False):
+    id: str = ""
+    path: str = ""
+
+
+class _Request(msgspec.Struct, frozen=True, gc=False):
+    id: str = ""
+    operation: str = ""
+    path: str = ""
+    namespace: _Namespace = _Namespace()
+    data: msgspec.Raw = msgspec.field(default_factory=msgspec.Raw)
+    remote_address: str = ""
+
+
+class _WrapInfo(msgspec.Struct, frozen=True, gc=False):
+    ttl: int = 0
+
+
+class _Response(msgspec.Struct, frozen=True, gc=False):
+    wrap_info: _WrapInfo = _WrapInfo()
+
+
+class _Effect(msgspec.Struct, frozen=True, gc=False):
+    name: str
+    path: str
+
+
+class _Chain(msgspec.Struct, frozen=True, gc=False):
+    seq: int
+    mac: str
+
+
+class Line(msgspec.Struct, frozen=True, gc=False):
+    """The fields of a log line that a search uses. An event has no `auth` and no `request`."""
+
+    time: Annotated[str, msgspec.Meta(min_length=30, max_length=30)]
+    type: str
+    chain: _Chain
+    node_id: str = ""
+    event: str = ""
+    auth: _Auth = _Auth()
+    request: _Request = msgspec.field(default_factory=_Request)
+    response: _Response = _Response()
+    effects: tuple[_Effect, ...] = ()
+    error: str = ""
+
+    @property
+    def id(self) -> str:
+        """An identifier that is unique in the cluster, and that sorts the lines of one chain in their order."""
+        return f"{self.chain.seq:012x}{self.chain.mac[:12]}"
+
+    @property
+    def operation(self) -> str:
+        """The request's operation, or the event's name."""
+        return self.request.operation or self.event
+
+    @property
+    def outcome(self) -> str:
+        """One of OUTCOMES."""
+        return SUCCESS if not self.error else DENIED if self.error in _DENIALS else ERROR
+
+    @property
+    def policies(self) -> tuple[str, ...]:
+        """The caller's policies, including those from its entity and groups."""
+        auth = self.auth
+        return tuple(sorted({*auth.policies, *auth.identity_policies})) if auth.identity_policies else auth.policies
+
+    def summarize(self, text: bytes) -> Entry:
+        """Return the entry for a search result. text: the whole line, or b"" to omit it."""
+        auth, request = self.auth, self.request
+        return Entry(
+            id=self.id,
+            time=self.time,
+            type=self.type,
+            node=self.node_id,
+            request_id=request.id,
+            namespace=request.namespace.path,
+            operation=self.operation,
+            path=request.path,
+            outcome=self.outcome,
+            error=self.error,
+            display_name=auth.display_name,
+            entity_id=auth.entity_id,
+            accessor=auth.accessor,
+            policies=self.policies,
+            remote_address=request.remote_address,
+            effects=[{"name": effect.name, "path": effect.path} for effect in self.effects[:_EFFECTS_MAX]],
+            line=text if len(text) <= FULL_LINE_BYTES_MAX else b"",
+        )
+
+    def __repr__(self) -> str:
+        return "<Line>"
+
+
+parse_line: Callable[[bytes], Line] = msgspec.json.Decoder(Line).decode
+
+_parse_parameters = msgspec.json.Decoder(dict[str, msgspec.Raw] | str | None).decode
+
+
+def _describe_parameters(line: Line) -> str:
+    """Return a request's parameters as JSON with HASH_PREFIX for each hashed value, or "" if they are one hash."""
+    parameters = _parse_parameters(line.request.data or b"null") or {}
+    if isinstance(parameters, str):
+        return ""
+    described = {
+        name: value
+        if len(value) <= _CLEAR_VALUE_BYTES_MAX and HASH_PREFIX.encode() not in bytes(value)
+        else HASH_PREFIX
+        for name, value in sorted(parameters.items())
+    }
+    return msgspec.json.encode(described).decode()
+
+
+GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
+    "namespace": attrgetter("request.namespace.path"),
+    "path": attrgetter("request.path"),
+    "operation": attrgetter("operation"),
+    "outcome": attrgetter("outcome"),
+    "error": attrgetter("error"),
+    "entity_id": attrgetter("auth.entity_id"),
+    "display_name": attrgetter("auth.display_name"),
+    "accessor": attrgetter("auth.accessor"),
+    "remote_address": attrgetter("request.remote_address"),
+    "node": attrgetter("node_id"),
+    # The remaining fields are for access analysis.
+    "policies": attrgetter("policies"),
+    "token_namespace": attrgetter("auth.token_namespace"),
+    "parameters": _describe_parameters,
+    "wrap_ttl": attrgetter("response.wrap_info.ttl"),
+    "effect_paths": lambda line: tuple(effect.path for effect in line.effects),
+    "minute": lambda line: line.time[:16],
+}
+"""The values by which entries can be grouped."""
+
+
+class Matcher:
+    """Applies a filter.
+
+    needles: byte strings that every matching line contains. They only save parsing: a line can contain a needle
+        anywhere, for example in a parameter name, so `matches` decides.
+    """
+
+    def __init__(self, filter_: Filter) -> None:
+        self.needles: list[bytes] = [b'"chain":']
+        self._conditions: list[Callable[[Line], bool]] = []
+        if filter_.type != "any":
+            self._require("type", filter_.type, f'"type":"{filter_.type}"'.encode())
+        for attribute, value in (
+            ("request.id", filter_.request_id),
+            ("operation", filter_.operation),
+            ("auth.entity_id", filter_.entity_id),
+            ("auth.display_name", filter_.display_name),
+            ("auth.accessor", filter_.accessor),
+            ("auth.client_token", filter_.token),
+        ):
+            if value:
+                self._require(attribute, value, msgspec.json.encode(value))
+        if filter_.outcome:
+            self._require("outcome", filter_.outcome, b"" if filter_.outcome == SUCCESS else b',"error":"')
+        if policy := filter_.policy:
+            self.needles.append(msgspec.json.encode(policy))
+            self._conditions.append(lambda line: policy in line.auth.policies or policy in line.auth.identity_policies)
+        if filter_.namespace or not filter_.recursive:
+            self._require_namespace(filter_)
+        if filter_.path:
+            self._require_path(filter_.path)
+        if filter_.network:
+            self._require_network(filter_.network)
+
+    def matches(self, line: Line) -> bool:
+        """Return whether a line meets every condition of the filter."""
+        for condition in self._conditions:  # noqa: SIM110  (faster than a generator)
+            if not condition(line):
+                return False
+        return True
+
+    def _require(self, attribute: str, value: str, needle: bytes) -> None:
+        get = attrgetter(attribute)
+        self._conditions.append(lambda line: get(line) == value)
+        if needle:
+            self.needles.append(needle)
+
+    def _require_namespace(self, filter_: Filter) -> None:
+        def is_inside(line: Line) -> bool:
+            namespace = line.request.namespace
+            if namespace.path == filter_.namespace:  # a deleted namespace may have had the same path
+                return not namespace.path or namespace.id == filter_.namespace_id
+            return filter_.recursive and namespace.path.startswith(filter_.namespace)
+
+        self._conditions.append(is_inside)
+        if filter_.namespace:
+            self.needles.append(_path_needle(filter_.namespace))
+
+    def _require_path(self, pattern: str) -> None:
+        is_prefix = pattern.endswith("*")
+        wanted = pattern[:-1] if is_prefix else pattern.removesuffix("/")
+
+        def is_wanted(path: str) -> bool:
+            return path.startswith(wanted) if is_prefix else path.removesuffix("/") == wanted
+
+        self.needles.append(_path_needle(wanted))
+        self._conditions.append(
+            lambda line: is_wanted(line.request.path) or any(is_wanted(effect.path) for effect in line.effects)
+        )
+
+    def _require_network(self, cidr: str) -> None:
+        network = ipaddress.ip_network(cidr)
+
+        @lru_cache(maxsize=65_536)
+        def contains(text: str) -> bool:
+            address = parse_address(text)
+            return address is not None and address in network
+
+        self._conditions.append(lambda line: contains(line.request.remote_address))
+        if network.version == 4 and network.prefixlen >= 8:
+            self.needles.append(".".join(str(network.network_address).split(".")[: network.prefixlen // 8]).encode())
+
+
+def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """Parse a logged client address, or return None if there is none. Releases before 0.3 logged "host:port"."""
+    for host in (text, text.rpartition(":")[0].strip("[]")):
+        try:
+            address = ipaddress.ip_address(host)
+        except ValueError:
+            continue
+        return getattr(address, "ipv4_mapped", None) or address
+    return None
+
+
+def _path_needle(prefix: str) -> bytes:
+    return b'"path":' + msgspec.json.encode(prefix)[:-1]

@@ -1,0 +1,175 @@
+"""The query and the result of an audit search, as they pass between nodes and to the scanner process.
+
+Times are strings in the audit log's format, which sort chronologically. None of these objects is stored.
+"""
+
+from __future__ import annotations
+
+import enum
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import msgspec
+
+SUCCESS, DENIED, ERROR = OUTCOMES = "success", "denied", "error"
+
+HASH_PREFIX = "hmac-sha256:"
+
+GROUPS_MAX = 20_000
+"""The maximum number of groups that one node counts for one grouping."""
+
+
+class _Message(msgspec.Struct, kw_only=True):
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__}>"  # the fields contain paths
+
+
+class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The conditions that an entry must meet. An empty field matches every entry.
+
+    A node rejects a filter with a field that it does not know, instead of returning entries that do not match.
+
+    namespace, namespace_id: the path and the ID of the namespace that is searched.
+    recursive: match the entries of its descendants too.
+    type: "request", "response", "event" or "any".
+    path: an exact path, or a prefix followed by "*".
+    accessor, token: hashes.
+    network: a CIDR block.
+    policy: the name of a policy that the caller had.
+    """
+
+    namespace: str = ""
+    namespace_id: str = ""
+    recursive: bool = True
+    type: str = "response"
+    path: str = ""
+    operation: str = ""
+    outcome: str = ""
+    request_id: str = ""
+    entity_id: str = ""
+    display_name: str = ""
+    accessor: str = ""
+    token: str = ""
+    network: str = ""
+    policy: str = ""
+
+
+class Query(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A search of the period from `start` up to, but not including, `end`.
+
+    before: the time and the ID of an entry. Only older entries match.
+    limit: the number of newest entries to return.
+    full: return each entry's whole log line too.
+    interval_s: the width of the histogram's buckets; 0 for no histogram.
+    groupings: for each grouping, the fields by which entries are counted (`lines.GROUP_FIELDS`).
+    """
+
+    filter: Filter
+    start: str
+    end: str
+    before: tuple[str, str] | None = None
+    limit: int = 0
+    full: bool = False
+    interval_s: int = 0
+    groupings: tuple[tuple[str, ...], ...] = ()
+
+    @property
+    def counts(self) -> bool:
+        """Whether the whole period must be scanned, because the matching entries are counted."""
+        return bool(self.interval_s or self.groupings)
+
+
+class Entry(_Message, kw_only=True):
+    """The summary of a log line. id: orders entries with equal times. line: the whole line, if requested."""
+
+    id: str
+    time: str
+    type: str
+    node: str
+    request_id: str
+    namespace: str
+    operation: str
+    path: str
+    outcome: str
+    error: str
+    display_name: str
+    entity_id: str
+    accessor: str
+    policies: tuple[str, ...]
+    remote_address: str
+    effects: list[dict[str, str]]
+    line: bytes = b""
+
+
+class Group(_Message, kw_only=True, array_like=True):
+    """The number of entries with equal values in a grouping's fields, and the times of the first and the last."""
+
+    key: tuple[Any, ...]
+    count: int
+    first: str
+    last: str
+
+
+class GapReason(enum.StrEnum):
+    """Why a result may lack entries."""
+
+    UNREACHABLE = "unreachable"
+    SEALED = "sealed"
+    OLDER_RELEASE = "older_release"
+    BUSY = "busy"
+    NO_FILE_DEVICE = "no_file_device"
+    NOT_ENABLED = "not_enabled"
+    MISSING_ENTRIES = "missing_entries"
+    DEVICE_FAILED = "device_failed"
+    UNREADABLE = "unreadable"
+    TIME_LIMIT = "time_limit"
+
+
+class Gap(_Message, kw_only=True):
+    """A period for which a result may lack entries. node: "" for all nodes. reason: a `GapReason`."""
+
+    node: str = ""
+    start: str
+    end: str
+    reason: str
+    message: str
+
+
+class Result(_Message, kw_only=True):
+    """What a search found on one node, or on several.
+
+    nodes: the nodes whose logs were searched.
+    entries: the newest matching entries, newest first.
+    total: the number of matching entries, if the query counts.
+    buckets: the count for each of OUTCOMES, by the Unix time at which the bucket starts.
+    groups: the groups of each of the query's groupings.
+    groups_truncated: some entries are in no group, because there were too many groups.
+    stopped_at: if time ran out, the time since which all entries were examined; otherwise "".
+    """
+
+    nodes: list[str] = []
+    entries: list[Entry] = []
+    total: int = 0
+    buckets: dict[int, list[int]] = {}
+    groups: list[list[Group]] = []
+    groups_truncated: bool = False
+    stopped_at: str = ""
+    gaps: list[Gap] = []
+
+
+class ScanJob(_Message, kw_only=True):
+    """The input of the scanner process. file: the node's current log file. deadline: on the monotonic clock."""
+
+    file: str
+    query: Query
+    deadline: float
+
+
+def format_time(moment: datetime) -> str:
+    """Format a time as the audit log does."""
+    return moment.astimezone(UTC).replace(tzinfo=None).isoformat(timespec="microseconds") + "000Z"
+
+
+def shift(time: str, seconds: float) -> str:
+    """Return a time that is some seconds later, or earlier if `seconds` is negative."""
+    return format_time(datetime.fromisoformat(time) + timedelta(seconds=seconds))

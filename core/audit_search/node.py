@@ -1,0 +1,124 @@
+"""Searches this node's audit log in a scanner process, for this node or for a peer."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from asyncio.subprocess import DEVNULL, PIPE
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import datetime
+from pathlib import Path
+from time import monotonic
+
+import msgspec
+
+from holdfast.core.audit import table
+from holdfast.core.audit.table import Device
+from holdfast.core.audit_search.messages import Gap, GapReason, Query, Result, ScanJob, format_time, shift
+from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
+from holdfast.proto.errors import NotFound, Overloaded, Unavailable
+from holdfast.storage.transaction import Transaction
+
+SCANS_MAX, WAITING_MAX = 2, 8
+"""The number of scanner processes that a node runs at once, and the number of searches that may wait for one."""
+
+KILL_AFTER_S = 2.0
+"""How long after its deadline a scanner is killed, for example because the disk hangs."""
+
+_SCANNER = "holdfast.core.audit_search.scanner"
+
+_FAILURES_MAX, _FAILURE_MERGE_S = 64, 60.0
+"""The number of device failure periods that are remembered, and the pause that separates two of them."""
+
+_DELIVERY_S = 5.0
+"""How long before a device reports a failure the lost entry may have been created."""
+
+Scan = Callable[[ScanJob], Awaitable[Result]]
+
+
+async def scan_in_process(job: ScanJob) -> Result:
+    """Run a job in a new scanner process, which is killed if the call is cancelled. Raises Unavailable."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            sys.executable, "-P", "-m", _SCANNER, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
+        )
+    except OSError as error:
+        raise Unavailable(f"cannot start the scanner process: {error.strerror}") from None
+    try:
+        output, _ = await process.communicate(msgspec.msgpack.encode(job))
+    finally:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+    if process.returncode:
+        raise Unavailable(f"the scanner process exited with status {process.returncode}")
+    return await asyncio.to_thread(msgspec.msgpack.decode, output, type=Result)
+
+
+class NodeSearch:
+    """Searches the log files of this node's audit devices.
+
+    types: the available device types. transaction: begins a transaction on the local state, or raises Sealed.
+    """
+
+    def __init__(
+        self,
+        node_id: str,
+        types: Mapping[str, AuditDeviceType],
+        transaction: Callable[[], Transaction],
+        scan: Scan = scan_in_process,
+    ) -> None:
+        self.node_id = node_id
+        self._types = types
+        self._transaction = transaction
+        self._scan = scan
+        self._scanners = asyncio.Semaphore(SCANS_MAX)
+        self._searches = 0
+        self._failures: deque[tuple[str, Gap]] = deque(maxlen=_FAILURES_MAX)
+
+    def log_file(self, device: Device) -> Path | None:
+        """Return the file that a device writes on this node, or None if the device cannot be searched."""
+        kind: object = self._types.get(device.type)
+        return kind.log_file(device.settings, node_id=self.node_id) if isinstance(kind, WritesLogFile) else None
+
+    def note_failure(self, device_path: str, now: datetime) -> None:
+        """Remember that a device failed to record entries, which another device may have recorded."""
+        time = format_time(now)
+        last = next((gap for path, gap in reversed(self._failures) if path == device_path), None)
+        if last is not None and time <= shift(last.end, _FAILURE_MERGE_S):
+            last.end = max(last.end, time)
+            return
+        message = "the audit device failed to record some entries: search another device with the device parameter"
+        gap = Gap(start=shift(time, -_DELIVERY_S), end=time, reason=GapReason.DEVICE_FAILED, message=message)
+        self._failures.append((device_path, gap))
+
+    async def search(self, device_uuid: str, query: Query, timeout_s: float) -> Result:
+        """Search a device's log, for at most `timeout_s` plus KILL_AFTER_S.
+
+        Raises Sealed, Overloaded, Unavailable, and NotFound if this node does not know the device.
+        """
+        devices = table.decode(await self._transaction().get(table.TABLE_PATH))
+        path = next((path for path, device in devices.items() if device.uuid == device_uuid), None)
+        if path is None or (file := self.log_file(devices[path])) is None:
+            raise NotFound("the audit device is not enabled on this node: retry when the node has caught up")
+        if self._searches >= SCANS_MAX + WAITING_MAX:
+            raise Overloaded("too many audit searches are in progress on this node: retry shortly", retry_after_ms=1000)
+        self._searches += 1
+        try:
+            job = ScanJob(file=str(file), query=query, deadline=monotonic() + timeout_s)
+            async with asyncio.timeout(timeout_s + KILL_AFTER_S), self._scanners:
+                result = await self._scan(job)
+        except TimeoutError:
+            result = Result(stopped_at=query.end)
+        finally:
+            self._searches -= 1
+        self._transaction()  # withhold the result if the node was sealed meanwhile
+        result.nodes = [self.node_id]
+        gaps = [*result.gaps, *(gap for failed, gap in self._failures if failed == path)]
+        if result.stopped_at:
+            message = "the search ran out of time: shorten the period, add a filter or increase the timeout"
+            gaps.append(Gap(start=query.start, end=result.stopped_at, reason=GapReason.TIME_LIMIT, message=message))
+        result.gaps = [msgspec.structs.replace(gap, node=self.node_id) for gap in gaps]
+        return result

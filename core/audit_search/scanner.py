@@ -1,0 +1,197 @@
+"""The scanner process: searches one node's log files, newest lines first, and exits.
+
+It reads a `ScanJob` from standard input and writes a `Result` to standard output. It has no keys. It imports only
+msgspec and this package, so that it starts quickly.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import heapq
+import os
+import sys
+from collections.abc import Iterator
+from datetime import datetime
+from pathlib import Path
+from time import monotonic
+from typing import Any
+
+import msgspec
+
+from holdfast.core.audit_search.lines import GROUP_FIELDS, MALFORMED, Line, Matcher, parse_line
+from holdfast.core.audit_search.log_files import WriterLog, last_write_time, list_writers
+from holdfast.core.audit_search.messages import (
+    GROUPS_MAX,
+    OUTCOMES,
+    Entry,
+    Gap,
+    GapReason,
+    Group,
+    Query,
+    Result,
+    ScanJob,
+    shift,
+)
+
+RESPONSE_DELAY_S, REQUEST_DELAY_S = 5.0, 100.0
+"""How long after the time that it shows a line may have been written: a response or an event, and a request."""
+
+_DISORDER_S = 1.0
+"""How much later a response's time may be than that of a response that was written after it."""
+
+_GROUP_BYTES_MAX = 4 * 1024 * 1024
+"""The maximum size of the keys of all groups."""
+
+_NEEDLE_CHOICE_CHUNKS = 64
+"""The rarest needle is chosen again after this many chunks."""
+
+_NICE = 5
+
+
+class _Collector:
+    """Retains the newest matching entries, and counts all of them."""
+
+    def __init__(self, query: Query) -> None:
+        self._query = query
+        self._newest: list[tuple[str, str, int, Entry]] = []
+        self._result = Result()
+        self._getters = [[GROUP_FIELDS[name] for name in fields] for fields in query.groupings]
+        self._groups: list[dict[tuple[Any, ...], Group]] = [{} for _ in query.groupings]
+        self._group_bytes = 0
+        self._second, self._bucket = "", [0]
+
+    @property
+    def oldest_needed(self) -> str:
+        """The time before which no line can change the result."""
+        query = self._query
+        if query.counts or len(self._newest) < query.limit:
+            return query.start
+        return self._newest[0][0] if self._newest else query.end
+
+    def add(self, line: Line, text: bytes) -> None:
+        """Add a matching line."""
+        query, newest, time = self._query, self._newest, line.time
+        self._result.total += 1
+        if len(newest) < query.limit or (newest and time >= newest[0][0]):
+            item = time, line.id, self._result.total, line.summarize(text if query.full else b"")
+            (heapq.heappush if len(newest) < query.limit else heapq.heappushpop)(newest, item)
+        if query.interval_s:
+            if not time.startswith(self._second or "-"):
+                unix_s = int(datetime.fromisoformat(time).timestamp())
+                self._second = time[:19]
+                self._bucket = self._result.buckets.setdefault(unix_s - unix_s % query.interval_s, [0] * len(OUTCOMES))
+            self._bucket[OUTCOMES.index(line.outcome)] += 1
+        for getters, groups in zip(self._getters, self._groups, strict=True):
+            key = tuple([get(line) for get in getters])
+            if (group := groups.get(key)) is not None:
+                group.count += 1
+                group.first, group.last = min(group.first, time), max(group.last, time)
+            elif len(groups) < GROUPS_MAX and self._group_bytes < _GROUP_BYTES_MAX:
+                groups[key] = Group(key=key, count=1, first=time, last=time)
+                self._group_bytes += len(msgspec.msgpack.encode(key))
+            else:
+                self._result.groups_truncated = True
+
+    def finish(self) -> Result:
+        """Return the result, without gaps."""
+        self._result.entries = [entry for *_, entry in sorted(self._newest, reverse=True)]
+        self._result.groups = [list(groups.values()) for groups in self._groups]
+        return self._result
+
+
+class _Scan:
+    """One search of the logs of all writers."""
+
+    def __init__(self, job: ScanJob) -> None:
+        self._job, self._query = job, job.query
+        self._matcher = Matcher(job.query.filter)
+        self._collector = _Collector(job.query)
+        self._needle, self._chunks = b"", 0
+        self._damaged = 0
+
+    def run(self) -> Result:
+        query, deadline = self._query, self._job.deadline
+        with contextlib.ExitStack() as stack:
+            logs: list[WriterLog] = []
+            for index, path in enumerate(list_writers(Path(self._job.file))):
+                logs.append(WriterLog(path, query.start, query.end, is_worker=index > 0, deadline=deadline))
+                stack.callback(logs[-1].close)
+            stopped_at = self._scan(logs)
+        result = self._collector.finish()
+        result.stopped_at = stopped_at
+        result.gaps = [gap for log in logs for gap in log.gaps]
+        if self._damaged:
+            message = f"{self._damaged} damaged lines were skipped: run `holdfast audit verify` on this node's files"
+            result.gaps.append(Gap(start=query.start, end=query.end, reason=GapReason.UNREADABLE, message=message))
+        return result
+
+    def _scan(self, logs: list[WriterLog]) -> str:
+        """Read the logs backward in step. If time runs out, return the time since which all lines were examined."""
+        query = self._query
+        end = query.end if query.before is None else min(query.end, query.before[0])
+        written_until = shift(end, REQUEST_DELAY_S if query.filter.type in ("request", "any") else RESPONSE_DELAY_S)
+        unread_until: dict[Iterator[tuple[bytes, int, int]], str] = {
+            log.read_backward(written_until): written_until for log in logs
+        }
+        while unread_until:
+            chunks, until = max(unread_until.items(), key=lambda item: item[1])
+            if until < self._collector.oldest_needed:
+                break
+            if monotonic() > self._job.deadline:
+                return min(until, query.end)
+            if (chunk := next(chunks, None)) is None:
+                del unread_until[chunks]
+                continue
+            self._search_chunk(*chunk)
+            if written := last_write_time(*chunk):
+                with contextlib.suppress(ValueError):  # a damaged line
+                    unread_until[chunks] = shift(written, _DISORDER_S)
+        return ""
+
+    def _search_chunk(self, data: bytes, begin: int, end: int) -> None:
+        """Parse the lines that contain the needle, and collect those that match."""
+        if self._chunks % _NEEDLE_CHOICE_CHUNKS == 0:
+            self._needle = min(self._matcher.needles, key=lambda needle: (data.count(needle), -len(needle)))
+        self._chunks += 1
+        needle, texts, position = self._needle, [], begin
+        while (found := data.find(needle, position, end)) >= 0:
+            start = data.rfind(b"\n", position, found) + 1 or position
+            position = data.find(b"\n", found) + 1
+            texts.append(data[start : position - 1])
+        query, matches, add = self._query, self._matcher.matches, self._collector.add
+        skip_requests = query.filter.type in ("response", "event")
+        for text in reversed(texts):
+            if skip_requests and text.startswith(b'"type":"request"', 41):  # the type follows the time
+                continue
+            try:
+                line = parse_line(text)
+                if not (query.start <= line.time < query.end and matches(line)):
+                    continue
+                if query.before is None or (line.time, line.id) < query.before:
+                    add(line, text)
+            except MALFORMED:
+                self._damaged += 1
+
+
+def scan(job: ScanJob) -> Result:
+    """Search a node's log files. A failure becomes a gap of the result."""
+    query = job.query
+    try:
+        return _Scan(job).run()
+    except TimeoutError:
+        return Result(stopped_at=query.end)
+    except OSError as error:
+        message = f"cannot read the audit log's directory: {error.strerror}"
+        return Result(gaps=[Gap(start=query.start, end=query.end, reason=GapReason.UNREADABLE, message=message)])
+
+
+def main() -> None:
+    """Run the job on standard input at a lower priority than the node's."""
+    with contextlib.suppress(OSError):
+        os.nice(_NICE)
+    job = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=ScanJob)
+    sys.stdout.buffer.write(msgspec.msgpack.encode(scan(job)))
+
+
+if __name__ == "__main__":
+    main()

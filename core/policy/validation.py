@@ -1,0 +1,73 @@
+"""`sys/policy-validate`: reports a policy document's errors and warnings with their lines, without storing it."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Sequence
+from functools import partial
+from itertools import islice
+from typing import Any
+
+from holdfast.common.hcl import TEXT_BYTES_MAX, plain
+from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import mount_table_in
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.policy.conditions import zone_of
+from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
+from holdfast.core.policy.rules import Rule
+from holdfast.core.policy.store import StoredPolicies
+from holdfast.proto.errors import InvalidArgument
+
+PROBLEMS_MAX = 50
+"""The maximum number of errors, and of warnings, in a response."""
+
+_HELP = "Check a policy document without storing it."
+
+_FIELDS = {"policy": Text("Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX)}
+
+
+def validation_mounts(policies: StoredPolicies) -> Sequence[SystemMount]:
+    """Return the system mounts for `sys/policy-validate`."""
+    operation = OperationSpec(partial(_validate, policies), _HELP, _FIELDS, reads=True, in_turn=False)
+    paths = Paths("policy-validate", _HELP, (PathSpec("", {Operation.UPDATE: operation}, _HELP),), sole_routes=("",))
+    return [SystemMount("sys/policy-validate/", paths, Scope.shared)]
+
+
+async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: StorageView) -> Response:
+    text = plain(ctx.data["policy"])
+    try:
+        rules = await policies.parse(text)
+    except InvalidArgument as error:
+        line, column = (int(error.details.get(name, 0)) for name in ("line", "column"))
+        problems = [_describe("error", line, error.message, column)]
+    else:
+        accessors = {mount.accessor for mount in (await mount_table_in(view)).mounts.values()}
+        problems = await ctx.compute(partial(_check, text, rules, accessors))
+    return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
+
+
+def _check(text: str, rules: Sequence[Rule], accessors: Container[str]) -> list[dict[str, Any]]:
+    if not text.strip():
+        return [_describe("error", 0, "the policy is empty")]
+    if not rules:
+        return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
+    errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
+    warnings = (_describe("warning", rule.line, warning) for rule in rules for warning in _find_warnings(rule))
+    return sorted((*islice(errors, PROBLEMS_MAX), *islice(warnings, PROBLEMS_MAX)), key=lambda item: item["line"])
+
+
+def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
+    """Yield the reasons for which a write would reject a rule that parses."""
+    if rule.conditions is not None and any(zone_of(window.zone) is None for window in rule.conditions.windows):
+        yield "allowed_times contains an unknown time zone"
+    yield from unmatchable_rules((rule,), accessors)
+
+
+def _find_warnings(rule: Rule) -> Iterator[str]:
+    yield from weak_restrictions((rule,))
+    yield from (f"{word} has no effect in Holdfast" for word in sorted(rule.ignored) if word != "comment")
+
+
+def _describe(severity: str, line: int, message: str, column: int = 0) -> dict[str, Any]:
+    position = f"line {line}, column {column}: " if column else f"line {line}: "
+    return {"severity": severity, "line": line, "column": column, "message": message.removeprefix(position)}
