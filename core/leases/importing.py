@@ -55,14 +55,16 @@ LEASES: Mapping[str, Field] = {"leases": Objects("The leases to import.", member
 async def import_leases(engines: Mapping[str, Engine], ctx: HandlerContext, tree: StorageView) -> Response:
     """Store leases, replacing any with the same IDs. engines: the secrets engines, by type."""
     assert isinstance(tree, Transaction)
-    view = tree.view(LEASES_PREFIX)
+    view, ownerless = tree.view(LEASES_PREFIX), 0
     for position, lease in enumerate(ctx.data["leases"], 1):
         await throttle(position)
         entry = await _build_entry(engines, ctx, tree, lease)
         if (before := await store.load(view, entry.id)) is not None:
             store.remove(view, before)
         store.add(view, entry)
-    return Response()
+        ownerless += entry.token_ends is not None and entry.expires > ctx.now
+    warning = f"leases whose tokens have ended or were not imported will be revoked: {ownerless}"
+    return Response(warnings=(warning,) if ownerless else ())
 
 
 async def _build_entry(

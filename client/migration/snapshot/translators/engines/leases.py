@@ -25,6 +25,9 @@ _LEASES, _TOKEN_INDEX = "sys/expire/id/", "sys/expire/token/"
 
 _BATCH_TOKEN = 2
 
+_NO_EXTENSION = {"max_ttl": 1}
+"""The limit for a lease whose token is valid but is not imported. The cluster raises it to the current expiration."""
+
 _CONVERTERS: Mapping[str, Callable[[Scope, Mapping[str, Any]], Mapping[str, Any]]] = {
     "aws": aws.convert_lease,
     "database": database.convert_lease,
@@ -59,13 +62,15 @@ def _read_leases(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:
                     left_out += 1
                     continue
                 data = convert(scope.for_mount(mount), lease["secret"]["internal_data"])
-                yield mount.path + name, {**_convert_terms(lease, find_parents), "data": data}
+                yield mount.path + name, {**_convert_terms(scope, lease, find_parents), "data": data}
         if left_out:
             reason = f"the leases of this mount are not imported ({left_out:,}): revoke them in Vault"
             scope.leave_out(_KIND, mount.path, reason)
 
 
-def _convert_terms(lease: Mapping[str, Any], find_parents: Callable[[], Mapping[str, str]]) -> dict[str, Any]:
+def _convert_terms(
+    scope: Scope, lease: Mapping[str, Any], find_parents: Callable[[], Mapping[str, str]]
+) -> dict[str, Any]:
     """Return the ID, times and owner of a lease."""
     secret = lease["secret"]
     terms = {
@@ -79,9 +84,10 @@ def _convert_terms(lease: Mapping[str, Any], find_parents: Callable[[], Mapping[
         "token": lease["client_token"],
     }
     if lease.get("token_type") == _BATCH_TOKEN:
-        # The lease must not outlast its token, whose expiration is unknown. The cluster raises a maximum TTL to the
-        # current expiration, so the smallest maximum prevents any extension.
-        terms |= {"token": find_parents().get(lease["lease_id"], ""), "max_ttl": 1}
+        terms |= {"token": find_parents().get(lease["lease_id"], ""), **_NO_EXTENSION}
+    if terms["token"] in scope.shared.get("withheld tokens", ()):  # Vault would not revoke the secret now
+        scope.note(_KIND, lease["lease_id"], "its token is withheld, so it stays valid but cannot be extended")
+        terms |= {"token": "", **_NO_EXTENSION}
     return terms
 
 

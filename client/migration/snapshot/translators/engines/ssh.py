@@ -27,7 +27,7 @@ _NOT_BEFORE_SINCE_VERSION, _NOT_BEFORE_S = 3, 30
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for an SSH mount."""
-    scope.records.ignore("config/ca_public_key", "public_key", "config/legacyMigrationBundleLog", "salt", "otp/")
+    scope.records.ignore("config/ca_public_key", "public_key", "config/migrationLog", "salt", "otp/")
     default_issuer: tuple[str, ...] = ()
     with scope.translating(_CA, "config/ca"):
         private_key, default_issuer = _read_ca(scope)

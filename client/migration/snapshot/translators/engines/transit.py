@@ -16,8 +16,11 @@ from holdfast.common import json_codec
 _KIND = "transit key"
 _WRAPPING_KEY = "import/wrapping-key"
 
-_KEY_TYPES = frozenset((*range(10), 11))
-"""The numbers of the key types of Vault's community edition. 10 is a managed key, whose material is in an HSM."""
+_COMMON_TYPES = range(10)
+"""The numbers of the key types that Vault and OpenBao have in common. Holdfast supports them all."""
+
+_HMAC, _OPENBAO_HMAC = 11, 10
+"""Vault's 10 is a managed key, and OpenBao's 11 is XChaCha20-Poly1305. Only an HMAC key has a key_size."""
 
 _HKDF = 1
 
@@ -56,8 +59,10 @@ def _translate_key(scope: Scope, name: str) -> Iterator[Step]:
     stored = Fields(scope.records.json(f"policy/{name}"))
     archive = (scope.records.optional_json(f"archive/{name}") or {}).get("keys") or ()
     policy = {setting: stored.take(setting, default) for setting, default in _SETTINGS.items()}
-    if policy["type"] not in _KEY_TYPES:
-        scope.leave_out(_KIND, name, "Holdfast does not support this type of key, such as managed, CMAC or hybrid keys")
+    if policy["type"] in (_HMAC, _OPENBAO_HMAC) and policy["key_size"]:
+        policy["type"] = _HMAC
+    elif policy["type"] not in _COMMON_TYPES:
+        scope.leave_out(_KIND, name, "Holdfast cannot import managed, CMAC, XChaCha20, ML-DSA or hybrid keys")
         return
     if policy["derived"] and policy["kdf"] != _HKDF:
         scope.leave_out(_KIND, name, "the key uses the key derivation of Vault 0.6.1: encrypt its data with a new key")
