@@ -1,0 +1,249 @@
+"""Initializing, unsealing, logging in and the life of a session."""
+
+import base64
+import re
+import time
+from pathlib import Path
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import pytest
+from playwright.sync_api import Route, expect
+from support import slapd
+from support.browser import Api, Ui
+from support.issuer import issuer
+from support.running import eventually, started_cluster
+
+from holdfast.core.plugin.helpers.crypto.totp import Key
+
+PASSWORD = "correct horse"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _people(api: Api) -> None:
+    api.write("sys/auth/people", {"type": "userpass"})
+
+
+def log_in(ui: Ui, name: str, password: str = PASSWORD, *, method: str = "Password", mount: str = "people") -> None:
+    ui.click(method)
+    if not ui.page.get_by_label("Mount path").is_visible():
+        ui.page.get_by_text("Namespace and mount").click()
+    ui.fill("Mount path", mount)
+    ui.fill("Username", name)
+    ui.fill("Password", password)
+    ui.click("Log in")
+
+
+def expect_heading(ui: Ui, title: str) -> None:
+    expect(ui.page.get_by_role("heading", name=title, level=1, exact=True)).to_be_visible()
+
+
+def session_token(ui: Ui) -> str:
+    return ui.page.evaluate("JSON.parse(sessionStorage['holdfast.session']).token")
+
+
+def is_valid(api: Api, token: str) -> bool:
+    return api.send("GET", "auth/token/lookup-self", token=token).status == 200
+
+
+def reveal(ui: Ui, label: str) -> str:
+    ui.click(f"Reveal {label}")
+    return ui.page.locator(f".masked:has([aria-label='Hide {label}']) code").inner_text()
+
+
+def totp_code(secret: str, periods_ahead: int = 0) -> str:
+    key = Key(secret=base64.b32decode(secret + "=" * (-len(secret) % 8)), issuer="", account="")
+    return key.code(int(time.time()) // 30 + periods_ahead)
+
+
+def test_a_new_cluster_is_initialized_and_unsealed_in_the_browser(ui: Ui) -> None:
+    with started_cluster(1) as cluster:
+        eventually(cluster.leader, "the node leads")
+        ui.open("/secrets/secret/", token="", node=cluster.nodes[0])
+        ui.fill("Key shares", "3")
+        ui.fill("Threshold", "2")
+        ui.check("initialize")
+        ui.click("Initialize")
+        shares, token = [reveal(ui, f"share {number}") for number in (1, 3)], reveal(ui, "root token")
+        ui.check("save-keys")
+        expect(ui.page.get_by_role("button", name="Continue")).to_be_disabled()
+        ui.page.get_by_label("I have saved").check()
+        ui.click("Continue")
+
+        ui.fill("Key share", "not a share")
+        ui.click("Submit share")
+        expect(ui.page.get_by_role("alert")).to_be_visible()
+        ui.fill("Key share", shares[0])
+        ui.click("Submit share")
+        ui.expect_text("1 of 2 shares entered")
+        ui.check("unseal")
+        ui.fill("Key share", shares[1])
+        ui.click("Submit share")
+
+        ui.fill("Token", "hfs.wrong")
+        ui.click("Log in")
+        ui.expect_text("This token is not valid")
+        ui.fill("Token", token)
+        ui.click("Log in")
+        ui.expect_text("No secrets here yet")
+        ui.check("folder-empty")
+
+        ui.click("Account: root")
+        ui.check("account")
+        ui.click("Log out")
+        expect_heading(ui, "Log in")
+        with cluster.client(token=token) as client:
+            client.kv.put("secret/still-valid", {"a": "b"})  # the UI does not revoke a token that it was given
+        cluster.nodes[0].kill()
+
+
+def test_a_session_is_shared_between_tabs_renewed_while_in_use_and_revoked_when_idle(ui: Ui, api: Api) -> None:
+    api.write("auth/people/users/idle", {"password": PASSWORD, "token_ttl": "20m"})
+    page = ui.open("/share", token="")
+    log_in(ui, "idle", "wrong")
+    ui.expect_text("invalid username or password")
+    ui.check("login", dark=True)
+    log_in(ui, "idle")
+    expect_heading(ui, "Share")
+    token = session_token(ui)
+    assert token not in page.evaluate("JSON.stringify([localStorage, document.cookie, location.href])")
+
+    def advance_clock(minutes: float) -> None:
+        page.evaluate("(ms) => { const now = Date.now; Date.now = () => now() + ms }", minutes * 60_000)
+
+    with page.context.new_page() as other_page:
+        other = Ui(other_page, ui.running)
+        other.open("/secrets", token="")
+        expect_heading(other, "Secrets")
+
+        with page.expect_response("**/auth/token/renew-self") as renewal:
+            advance_clock(14.1)
+        assert renewal.value.ok
+        ui.expect_text("You will be logged out in a minute")
+        page.keyboard.press("Shift")
+        expect(page.get_by_text("You will be logged out in a minute")).to_be_hidden()
+        assert is_valid(api, token)
+
+        advance_clock(15)
+        ui.expect_text("after 15 minutes without activity")
+        expect_heading(other, "Log in")
+    assert page.evaluate("sessionStorage['holdfast.session']") is None
+    eventually(lambda: not is_valid(api, token), "the token is revoked")
+
+
+def test_a_revoked_token_ends_the_session(ui: Ui, api: Api) -> None:
+    token = api.create_token("revoked", 'path "secret/*" { capabilities = ["list"] }')
+    ui.open("/secrets", token=token)
+    expect(ui.page.get_by_role("link", name="secret/")).to_be_visible()
+    api.write("auth/token/revoke", {"token": token})
+    ui.click("secret/")
+    ui.expect_text("Your token has expired or was revoked")
+
+
+def test_a_login_in_a_namespace_enrolls_in_mfa_and_a_policy_asks_for_another_code(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/mfa-team")
+    team = {"namespace": "mfa-team"}
+    api.write("sys/namespaces/web", **team)
+    api.write("sys/auth/people", {"type": "userpass"}, **team)
+    api.write("sys/mounts/guarded", {"type": "kv", "options": {"version": "2"}}, **team)
+    api.write("guarded/data/vault-door", {"data": {"pin": "8642"}}, **team)
+    method = {"issuer": "Acme", "method_name": "phone", "enable_self_enrollment": True}
+    method_id = api.write("identity/mfa/method/totp", method, **team)["method_id"]
+    enforcement = {"mfa_method_ids": [method_id], "auth_method_types": ["userpass"]}
+    api.write("identity/mfa/login-enforcement/people", enforcement, **team)
+    policy = """path "guarded/data/*" { capabilities = ["read"]  mfa_methods = ["phone"] }
+                path "web/*" { capabilities = ["read", "list"] }"""
+    api.write("sys/policies/acl/guarded", {"policy": policy}, **team)
+    api.write("auth/people/users/ada", {"password": PASSWORD, "token_policies": ["guarded"]}, **team)
+
+    page = ui.open("/secrets/guarded/vault-door", token="")
+    page.get_by_text("Namespace", exact=True).first.click()
+    ui.fill("Namespace", "mfa-team")
+    log_in(ui, "ada")
+    secret = reveal(ui, "setup key")
+    ui.check("mfa")
+    ui.fill("Code", "12345")
+    ui.click("Verify")
+    expect(page.get_by_role("alert")).to_be_visible()
+    ui.fill("Code", totp_code(secret))
+    ui.click("Verify")
+
+    ui.click("Reveal all")
+    ui.fill("Code for phone", totp_code(secret, 1))
+    ui.check("mfa-prompt")
+    ui.click("Continue")
+    ui.expect_text("8642")
+
+    ui.click("Namespace: mfa-team")
+    expect(page.get_by_role("option")).to_have_text([re.compile("^mfa-teamCurrent"), "mfa-team/web"])
+    ui.check("namespaces")
+    page.get_by_role("option", name="mfa-team/web").click()
+    expect(page).to_have_url(re.compile(r"/ui/secrets\?namespace=mfa-team%2Fweb$"))
+    expect(page.get_by_role("link", name="cubbyhole/")).to_be_visible()
+    expect(page.get_by_role("link", name="guarded/")).to_be_hidden()
+
+
+def test_a_read_that_needs_approval_continues_once_it_is_approved(ui: Ui, api: Api) -> None:
+    api.write("secret/data/approved/db", {"data": {"pin": "9753"}})
+    policy = """path "secret/data/approved/*" {
+        capabilities = ["read"]
+        control_group = { factor "leads" { identity { group_names = ["leads"]  approvals = 1 } } }
+    }
+    path "sys/control-group/authorize" { capabilities = ["update"] }"""
+    api.write("sys/policies/acl/approved", {"policy": policy})
+    logins = {}
+    for name in ("requester", "lead"):
+        api.write(f"auth/people/users/{name}", {"password": PASSWORD, "token_policies": ["approved"]})
+        logins[name] = api.request("POST", f"auth/people/login/{name}", {"password": PASSWORD})["auth"]
+    api.write("identity/group", {"name": "leads", "member_entity_ids": [logins["lead"]["entity_id"]]})
+
+    page = ui.open("/secrets/secret/approved/db", token=logins["requester"]["client_token"])
+    ui.click("Reveal all")
+    ui.click("Continue")
+    ui.expect_text("request needs further approval")
+    ui.check("approval-prompt")
+    accessor = page.locator("dialog pre").inner_text()
+    api.write("sys/control-group/authorize", {"accessor": accessor}, token=logins["lead"]["client_token"])
+    ui.click("Continue")
+    ui.expect_text("9753")
+
+
+def test_an_ldap_login(ui: Ui, api: Api, tmp_path: Path) -> None:
+    with slapd.slapd(tmp_path) as directory:
+        api.write("sys/auth/directory", {"type": "ldap"})
+        config = {"url": directory.secure, "certificate": directory.certificate, "userattr": "uid"}
+        api.write("auth/directory/config", config | {"userdn": f"ou=people,{slapd.BASE}"})
+        ui.open("/", token="")
+        log_in(ui, "bob", slapd.PASSWORDS["bob"], method="LDAP", mount="directory")
+        ui.click("Account: bob")
+        token = session_token(ui)
+        ui.click("Log out")
+        eventually(lambda: not is_valid(api, token), "the token is revoked")
+        expect(ui.page.get_by_label("Mount path")).to_have_value("directory")
+
+
+def test_an_oidc_login_uses_vaults_callback_address_and_returns_to_the_deep_link(ui: Ui, api: Api) -> None:
+    callback = f"https://{ui.running.cluster.nodes[0].api_address}/ui/vault/auth/sso/oidc/callback"
+    with issuer() as provider:
+        api.write("sys/auth/sso", {"type": "oidc"})
+        config = {"oidc_client_id": "holdfast", "oidc_client_secret": "secret", "default_role": "staff"}
+        api.write("auth/sso/config", config | {"oidc_discovery_url": provider.url})
+        role = {"role_type": "oidc", "user_claim": "sub", "allowed_redirect_uris": [callback]}
+        api.write("auth/sso/role/staff", role)
+
+        def authorize(route: Route) -> None:
+            asked = dict(parse_qsl(urlsplit(route.request.url).query))
+            now = int(time.time())
+            claims = {"iss": provider.url, "aud": "holdfast", "sub": "ada", "iat": now, "exp": now + 300}
+            provider.id_token = provider.token(**claims, nonce=asked["nonce"])
+            location = f"{asked['redirect_uri']}?{urlencode({'state': asked['state'], 'code': 'granted'})}"
+            route.fulfill(status=302, headers={"location": location})
+
+        ui.origins.add(provider.url)
+        ui.page.route(f"{provider.url}/login?*", authorize)
+        page = ui.open("/vault/auth/sso/oidc/callback?state=forged&code=forged", token="")
+        ui.expect_text("This login was not started in this tab")
+        ui.open("/share?with=oidc:sso", token="")
+        ui.click("Continue to your provider")
+        expect_heading(ui, "Share")
+        expect(page).to_have_url(re.compile("/ui/share$"))
+        assert api.read("auth/token/lookup-self", token=session_token(ui))["meta"]["role"] == "staff"
