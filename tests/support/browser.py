@@ -27,6 +27,7 @@ CHROMIUM_FLAGS = (
     "--disable-gpu",
 )
 
+_FOREMOST = "dialog[open], body:not(:has(dialog[open]))"
 _TOKEN = re.compile(r"\bh[a-z]{2}\.[\w-]{20}")
 
 _RUN_AXE = """async (options) => (await axe.run(document, {...options, resultTypes: ["violations"]})).violations
@@ -120,7 +121,7 @@ class Ui:
 
     def click(self, name: str) -> None:
         """Click the button or link with exactly this name, in the open dialog if there is one."""
-        scope = self.page.locator("dialog[open], body:not(:has(dialog[open]))").last
+        scope = self.page.locator(_FOREMOST).last
         button = scope.get_by_role("button", name=name, exact=True)
         button.or_(scope.get_by_role("link", name=name, exact=True)).click()
 
@@ -136,7 +137,7 @@ class Ui:
         With SCREENSHOTS_VARIABLE, always check both themes and the phone width, and save screenshots as `name`-*.png.
         """
         page, folder = self.page, os.environ.get(SCREENSHOTS_VARIABLE)
-        expect(page.locator('[aria-busy="true"]')).to_have_count(0)
+        expect(page.locator(_FOREMOST).last.locator('[aria-busy="true"]')).to_have_count(0)
         if not page.evaluate("'axe' in window"):
             page.evaluate(f"() => {{ {_read_axe()} }}")
 

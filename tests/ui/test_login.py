@@ -51,7 +51,8 @@ def reveal(ui: Ui, label: str) -> str:
 
 
 def totp_code(secret: str, periods_ahead: int = 0) -> str:
-    key = Key(secret=base64.b32decode(secret + "=" * (-len(secret) % 8)), issuer="", account="")
+    decoded = base64.b32decode(secret + "=" * (-len(secret) % 8))
+    key = Key(secret=decoded, issuer="", account_name="", algorithm="SHA1", digits=6, period_s=30, skew=1)
     return key.code(int(time.time()) // 30 + periods_ahead)
 
 

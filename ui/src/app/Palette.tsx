@@ -28,7 +28,7 @@ export function PaletteButton({ sections }: { sections: Section[] }) {
   }, []);
   return (
     <span class="palette-button">
-      <Button variant="ghost" icon={Search} label="Search secrets and pages" onClick={() => setOpen(true)}>
+      <Button variant="ghost" icon={Search} onClick={() => setOpen(true)}>
         <span class="wide-only grow">Search secrets and pages</span>
         <kbd class="wide-only">{/Mac/.test(navigator.userAgent) ? "⌘K" : "Ctrl K"}</kbd>
       </Button>
