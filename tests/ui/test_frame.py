@@ -22,9 +22,11 @@ def test_the_first_load_is_small_and_contacts_only_the_node(ui: Ui) -> None:
     assert all(url.startswith(origin) for url in sizes)
 
 
-def test_the_keyboard_reaches_a_secret_and_its_value(ui: Ui, api: Api) -> None:
+def test_the_keyboard_reaches_a_secret_in_the_only_folder_that_the_token_may_list(ui: Ui, api: Api) -> None:
     api.write("secret/data/keyboard/needle", {"data": {"pin": "4711"}})
-    page = ui.open("/no/such/page")
+    policy = 'path "secret/+/keyboard/*" { capabilities = ["read", "list"] }'
+    policy = " ".join(policy.replace("+", operation) for operation in ("data", "metadata", "subkeys"))
+    page = ui.open("/no/such/page", token=api.create_token("keyboard", policy))
     ui.expect_text("No page has this address")
     page.keyboard.press("Control+k")
     page.keyboard.type("needle")

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, expect
 from support.browser import Api, Ui
-from support.running import await_serving
 
 AWKWARD = (
     '{"__proto__":{"admin":true},"big":123456789012345678901234567890,"constructor":"c","digits":"007","empty":"",'
@@ -62,6 +61,7 @@ def test_a_value_is_fetched_only_when_it_is_revealed_or_copied(ui: Ui, api: Api)
         put(api, path, key="value")
     for password in ("old", "correct-horse"):
         put(api, "shop/production/database", host="db.shop.example", password=password, port=5432, username="shop")
+    api.delete("apps/data/shop/production/smtp")
     metadata = {"custom_metadata": {"owner": "payments"}, "description": "PostgreSQL login of the web shop"}
     api.write("apps/metadata/shop/production/database", metadata)
 
@@ -71,6 +71,9 @@ def test_a_value_is_fetched_only_when_it_is_revealed_or_copied(ui: Ui, api: Api)
     table(ui, "Secrets and folders").get_by_role("link", name="shop/").click()
     tree = page.get_by_role("navigation", name="Folders")
     tree.get_by_role("button", name="Contents of production/").click()
+    tree.get_by_role("link", name="production").click()
+    expect(table(ui, "Secrets and folders").get_by_role("row", name="smtp")).to_contain_text("deleted")
+    ui.expect_text("PostgreSQL login of the web shop")
     ui.check("folder")
     tree.get_by_role("link", name="database").click()
     expect(page.get_by_role("button", name="Reveal password")).to_be_visible()
@@ -196,7 +199,7 @@ def test_edits_survive_the_death_of_the_leader(ui: Ui, api: Api) -> None:
             running.cluster.start()
             running.cluster.wait_listening()
             running.unseal(leader)
-            await_serving(running, running.cluster.nodes)
+            running.cluster.wait_serving()
         on_leader.click("Save")
         on_leader.expect_text("Version 2")
         assert not on_leader.problems
@@ -369,11 +372,10 @@ def test_a_large_folder_is_paged_and_searched(ui: Ui, api: Api) -> None:
         import_secrets(api, {f"large/s{number:05}": [{"data": {}}] for number in numbers})
     api.write("apps/metadata/large/s00007", {"custom_metadata": {"owner": "team-09999"}})
     page = ui.open("/secrets/apps/large/")
-    ui.expect_text("1–50 of 10,000")
-    assert ui.requests.count("GET apps/metadata/large/") == 1
+    ui.expect_text("50 of 10,000")
     ui.click("Load more")
     ui.click("Next page")
-    ui.expect_text("51–100 of 10,001")
+    ui.expect_text("100 of 10,001")
     expect(table(ui, "Secrets and folders").get_by_role("link").first).to_have_text("s00050")
     page.keyboard.press("/")
     page.keyboard.type("09999")

@@ -7,6 +7,9 @@ import { askUser } from "./challenge";
 
 const TIMEOUT_MS = 60_000;
 
+/** The API prefixes messages with the phrases that Vault's clients match. Some messages begin with the same words. */
+const REPEATED_PHRASE = /^([^:]+): (?=\1)/;
+
 export class ApiError extends Error {
   /** `status` is 0 if the node did not respond. `body` is the parsed response, if any. */
   constructor(
@@ -44,7 +47,8 @@ export interface Envelope<T> {
 }
 
 export interface Options {
-  query?: Query;
+  /** An array becomes a repeated parameter. */
+  query?: Record<string, Query[string] | string[]>;
   /** Sent as JSON, except that a Blob is sent as it is. */
   body?: unknown;
   /** Replaces the selected namespace; "" is the root namespace. */
@@ -79,7 +83,7 @@ export async function send(method: string, path: string, options: Options = {}):
   const { body, token = session.value?.token, namespace = currentNamespace() } = options;
   const search = new URLSearchParams();
   for (const [name, value] of Object.entries(options.query ?? {})) {
-    if (value !== undefined && value !== "") search.set(name, String(value));
+    if (value !== undefined && value !== "") for (const item of [value].flat()) search.append(name, String(item));
   }
   if (/[^\x20-\x7e]/.test(`${token}${namespace}`)) {
     throw new ApiError(400, "A token or namespace can contain only printable ASCII characters.", path);
@@ -102,7 +106,13 @@ export async function send(method: string, path: string, options: Options = {}):
     });
   } catch (error) {
     if (options.signal?.aborted) throw error;
-    throw new ApiError(0, "The node did not respond. Check your connection and that the node is running.", path);
+    const failure = new ApiError(
+      0,
+      "The node did not respond. Check your connection and that the node is running.",
+      path,
+    );
+    if (options.token === undefined) lastFailure.set(failure);
+    throw failure;
   }
 }
 
@@ -118,7 +128,7 @@ function parseBody(text: string): JsonObject | undefined {
 /** Return the error that a failed response describes. */
 export async function errorOf(response: Response, path: string): Promise<ApiError> {
   const body = parseBody(await response.text());
-  const errors = Array.isArray(body?.errors) ? body.errors.join("\n") : "";
+  const errors = Array.isArray(body?.errors) ? body.errors.join("\n").replace(REPEATED_PHRASE, "") : "";
   const fallback =
     response.status === 404 ? `Nothing exists at ${path}.` : `The node returned HTTP ${response.status}.`;
   return new ApiError(response.status, errors || fallback, path, body);

@@ -39,10 +39,11 @@ function Gate() {
   const isPublic = matchRoute(routes, useLocation().path)?.route.public;
 
   if (keys) return <SaveKeys keys={keys} />;
-  if (!isPublic) {
+  // A node that seals itself must not discard a draft.
+  if (!isPublic && !(session && hasUnsavedChanges())) {
     if (!status) return <EntryPage title="Connecting">{error ? <ErrorState error={error} /> : <Loading />}</EntryPage>;
     if (!status.initialized) return <Initialize status={status} />;
-    if (status.sealed && !(session && hasUnsavedChanges())) return <Unseal status={status} />;
+    if (status.sealed) return <Unseal status={status} />;
     if (!session) return <Login />;
   }
   return <Workspace key={session?.token} />;
@@ -55,10 +56,10 @@ function Workspace() {
   const namespace = currentNamespace();
   const usable = session && !sealed;
   const grants = useQuery(async (signal) => (usable ? readGrants(signal) : undefined), [namespace, !usable]).data;
-  const offered = sections.filter(({ needs, routes }) =>
+  const offered = sections.filter(({ needs, routes, path }) =>
     usable
       ? !needs || (grants && needs.some((prefix) => grantsAnythingUnder(grants, prefix)))
-      : routes.some((route) => route.public),
+      : matchRoute(routes, path)?.route.public,
   );
 
   const atHome = path === "/" || path === "/login" || path.startsWith("/vault/");

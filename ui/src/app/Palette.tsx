@@ -1,10 +1,12 @@
 /** Ctrl-K: go to any page, or to a secret in any mount. */
 import { CornerDownLeft, Database, KeyRound, Search } from "lucide";
 import { useEffect, useState } from "preact/hooks";
+import { readGrants } from "../api/access";
 import { useQuery } from "../api/query";
 import { Button, Dialog } from "../components";
 import { type Choice, Picker } from "../components/Picker";
-import { listMounts, screenOf } from "../screens/secrets/kv";
+import { searchRoots } from "../screens/secrets/granted";
+import { listMounts, screenOf, storesSecrets } from "../screens/secrets/kv";
 import { useSearch } from "../screens/secrets/search";
 import { confirmLeaving, href, navigate } from "./router";
 import type { Section } from "./section";
@@ -41,7 +43,8 @@ function Palette({ sections, onClose }: { sections: Section[]; onClose: () => vo
   const [text, setText] = useState("");
   const typed = text.trim();
   const mounts = useQuery(listMounts, []).data ?? [];
-  const roots = mounts.filter((mount) => mount.type === "kv").map((mount) => ({ mount, path: "" }));
+  const grants = useQuery(readGrants, []).data ?? [];
+  const roots = mounts.filter((mount) => mount.type === "kv").flatMap((mount) => searchRoots(mount, grants));
   const search = useSearch(roots, typed, SECRETS_MAX);
 
   const goTo = (path: string) => () => {
@@ -53,7 +56,7 @@ function Palette({ sections, onClose }: { sections: Section[]; onClose: () => vo
     ...mounts.map((mount) => ({ label: mount.path, icon: Database, note: "Mount", choose: goTo(screenOf(mount)) })),
   ];
   const choices = places.filter(({ label }) => label.toLowerCase().includes(typed.toLowerCase())).slice(0, 30);
-  if (roots.some(({ mount }) => typed.startsWith(mount.path) && typed !== mount.path)) {
+  if (mounts.some((mount) => storesSecrets(mount) && typed.startsWith(mount.path) && typed !== mount.path)) {
     choices.push({ label: typed, icon: CornerDownLeft, note: "Open this path", choose: goTo(`/secrets/${typed}`) });
   }
   for (const { path } of search.matches.slice(0, SECRETS_MAX)) {

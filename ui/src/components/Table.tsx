@@ -1,6 +1,6 @@
 import { ChevronLeft, ChevronRight } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Button } from "./Button";
 import { Empty } from "./States";
 
@@ -22,6 +22,8 @@ interface TableProps<T> {
   rowKey: (row: T) => string | number;
   empty?: ComponentChildren;
   pageSize?: number;
+  /** Called with the rows of each page that is shown, to load their details. */
+  onShow?: (rows: T[]) => void;
 }
 
 function classOf<T>({ actions, numeric, secondary }: Column<T>): string {
@@ -29,13 +31,14 @@ function classOf<T>({ actions, numeric, secondary }: Column<T>): string {
 }
 
 /** A table that renders one page of its rows. Put it in a `<Card flush>`. Change its `key` to return to page one. */
-export function Table<T>({ label, columns, rows, rowKey, empty, pageSize = 50 }: TableProps<T>) {
+export function Table<T>({ label, columns, rows, rowKey, empty, pageSize = 50, onShow }: TableProps<T>) {
   const [wantedPage, setPage] = useState(0);
-  if (rows.length === 0) return <>{empty ?? <Empty title="Nothing here yet" />}</>;
-  const lastPage = Math.ceil(rows.length / pageSize) - 1;
+  const lastPage = Math.max(0, Math.ceil(rows.length / pageSize) - 1);
   const page = Math.min(wantedPage, lastPage);
   const start = page * pageSize;
   const shown = rows.slice(start, start + pageSize);
+  useEffect(() => onShow?.(shown), [onShow && shown.map(rowKey).join("\n")]);
+  if (rows.length === 0) return <>{empty ?? <Empty title="Nothing here yet" />}</>;
   const format = (count: number) => count.toLocaleString("en");
   return (
     <>

@@ -32,7 +32,7 @@ export function EntryPage({ title, description, wide, children }: EntryPageProps
       </Card>
       {status && !wide && (
         <div class="row entry-footer">
-          <span class="muted">Node {status.node_id}</span>
+          <span class="muted">Served by {status.node_id}</span>
           <Link to="/cluster">Cluster status</Link>
           {!status.sealed && <Link to="/share/unwrap">Open a shared secret</Link>}
         </div>

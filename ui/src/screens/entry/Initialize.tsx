@@ -62,7 +62,7 @@ export function SaveKeys({ keys }: { keys: Keys }) {
   useUnsavedWarning(true);
   const itemOf = (label: string, value: string): [string, ComponentChildren] => [
     label,
-    <div class="row" key={label}>
+    <div class="masked" key={label}>
       <div class="grow">
         <MaskedValue value={value} label={label.toLowerCase()} />
       </div>

@@ -1,13 +1,15 @@
 import { Folder, FolderInput, FolderOpen, History, KeyRound, Plus, SearchX, Settings } from "lucide";
 import { useState } from "preact/hooks";
 import { isDenied } from "../../api/client";
-import { useQuery } from "../../api/query";
+import { type QueryState, useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
+import { useSession } from "../../app/session";
 import {
   Async,
   Badge,
   Button,
   Card,
+  type Column,
   Empty,
   ErrorState,
   Icon,
@@ -16,11 +18,23 @@ import {
   Page,
   SearchField,
   Table,
+  Time,
 } from "../../components";
 import { formatCount } from "../../lib/format";
 import { useStore } from "../../lib/store";
 import { crumbsOf, titleOf } from "./crumbs";
-import { changes, fullPath, type Item, isFolder, type Listing, listFolder, urlOf } from "./kv";
+import {
+  changes,
+  fullPath,
+  type Item,
+  isFolder,
+  type Listing,
+  listFolder,
+  readSummaries,
+  type Summary,
+  stateOf,
+  urlOf,
+} from "./kv";
 import { MoveDialog } from "./Move";
 import { OpenPath } from "./OpenPath";
 import { useSearch } from "./search";
@@ -32,7 +46,9 @@ export function FolderPage({ folder }: { folder: Item }) {
   const text = useLocation().query.get("q") ?? "";
   const [moving, setMoving] = useState(false);
   const { mount, path } = folder;
+  const listing = useQuery(() => listFolder(folder), [useStore(changes)]);
   const isKv = mount.type === "kv";
+  const listable = isKv && !isDenied(listing.error);
   return (
     <Page
       title={titleOf(folder)}
@@ -41,10 +57,10 @@ export function FolderPage({ folder }: { folder: Item }) {
       badges={!path && isKv && <Badge>KV v{mount.versioned ? 2 : 1}</Badge>}
       actions={
         <>
-          {!path && mount.versioned && (
+          {!path && mount.versioned && listable && (
             <LinkButton to={urlOf(folder)} query={{ view: "settings" }} icon={Settings} label="Mount settings" />
           )}
-          {isKv && (
+          {listable && (
             <>
               <LinkButton
                 to="/restore"
@@ -61,7 +77,7 @@ export function FolderPage({ folder }: { folder: Item }) {
         </>
       }
     >
-      {isKv && (
+      {listable && (
         <SearchField
           label={mount.versioned ? "Search names and metadata" : "Search names"}
           value={text}
@@ -69,10 +85,10 @@ export function FolderPage({ folder }: { folder: Item }) {
         />
       )}
       <Card flush>
-        {isKv && text.trim() ? (
+        {listable && text.trim() ? (
           <SearchResults key={text} folder={folder} text={text.trim()} />
         ) : (
-          <Names folder={folder} />
+          <Names folder={folder} query={listing} />
         )}
       </Card>
       {moving && <MoveDialog item={folder} onClose={() => setMoving(false)} />}
@@ -89,26 +105,72 @@ function ItemLink({ folder, name }: { folder: Item; name: string }) {
   );
 }
 
-function Names({ folder }: { folder: Item }) {
-  const changeCount = useStore(changes);
-  const query = useQuery(() => listFolder(folder), [changeCount]);
+function StateBadge({ summary }: { summary: Summary | undefined }) {
+  if (!summary) return null;
+  const { current, deleted_time, rotation } = summary;
+  const state = deleted_time ? "deleted" : current ? stateOf(current) : "empty";
+  if (state !== "active") return <Badge tone="warning">{state}</Badge>;
+  if (rotation?.problem) return <Badge tone="danger">rotation failed</Badge>;
+  return rotation?.enabled ? <Badge tone="info">rotates</Badge> : null;
+}
+
+function Names({ folder, query }: { folder: Item; query: QueryState<Listing> }) {
   if (isDenied(query.error)) return <OpenPath title="You cannot list this folder" folder={folder} />;
-  return <Async query={query}>{(first) => <NameTable key={changeCount} folder={folder} first={first} />}</Async>;
+  return <Async query={query}>{(first) => <NameTable key={first} folder={folder} first={first} />}</Async>;
 }
 
 function NameTable({ folder, first }: { folder: Item; first: Listing }) {
   const [{ keys, more }, setListing] = useState(first);
+  const [shown, setShown] = useState<string[]>([]);
+  const described = folder.mount.versioned && !useSession()?.limitedUses;
+  // The names are usable without these details, so a failure to load them only leaves the columns empty.
+  const summaries = useQuery(
+    (signal) => readSummaries(folder, described ? shown.filter((name) => !isFolder(name)) : [], signal),
+    [shown],
+  ).data;
+  const summaryOf = (name: string) => summaries?.find((summary) => summary.name === name);
+  const columns: Column<string>[] = [
+    {
+      header: "Name",
+      cell: (name) => (
+        <span class="row">
+          <ItemLink folder={folder} name={name} />
+          <StateBadge summary={summaryOf(name)} />
+        </span>
+      ),
+    },
+    {
+      header: "Description",
+      secondary: true,
+      cell: (name) => <span class="muted clamp">{summaryOf(name)?.description}</span>,
+    },
+    {
+      header: "Saved",
+      secondary: true,
+      cell: (name) => {
+        const current = summaryOf(name)?.current;
+        return (
+          current && (
+            <span class="muted">
+              <Time value={current.created_time} />
+            </span>
+          )
+        );
+      },
+    },
+  ];
   const loadMore = async () => {
     const next = await listFolder(folder, keys.at(-1));
     setListing({ keys: keys.concat(next.keys), more: next.more });
   };
   return (
-    <>
+    <div class="names">
       <Table
         label="Secrets and folders"
         rows={foldersFirst(keys)}
         rowKey={(name) => name}
-        columns={[{ header: "Name", cell: (name) => <ItemLink folder={folder} name={name} /> }]}
+        columns={described ? columns : columns.slice(0, 1)}
+        onShow={setShown}
         empty={
           <Empty icon={FolderOpen} title="No secrets here yet">
             Create a secret to get started. A slash in its name creates a folder.
@@ -123,7 +185,7 @@ function NameTable({ folder, first }: { folder: Item; first: Listing }) {
           </Button>
         </div>
       )}
-    </>
+    </div>
   );
 }
 

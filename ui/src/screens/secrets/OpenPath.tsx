@@ -1,21 +1,11 @@
 import { Folder, KeyRound, ShieldX } from "lucide";
 import { useState } from "preact/hooks";
-import { type Grant, readGrants } from "../../api/access";
+import { readGrants } from "../../api/access";
 import { useQuery } from "../../api/query";
 import { href, Link, navigate } from "../../app/router";
 import { Empty, Form, Icon, TextField } from "../../components";
-import { apiPath, fullPath, type Item, isFolder, parentOf } from "./kv";
-
-/** Return the paths below a folder, relative to it, that the token's policies name. */
-function grantedPaths(folder: Item, grants: Grant[]): string[] {
-  const paths = grants.flatMap(({ path, glob }) =>
-    [apiPath(folder, "data"), apiPath(folder, "metadata")]
-      .filter((prefix) => path.startsWith(prefix))
-      .map((prefix) => path.slice(prefix.length))
-      .map((below) => (glob && !isFolder(below) ? parentOf(below) : below)),
-  );
-  return [...new Set(paths)].filter((path) => path && !paths.includes(`${path}/`)).sort();
-}
+import { grantedPaths } from "./granted";
+import { fullPath, type Item, isFolder } from "./kv";
 
 /** Replaces a list that the token cannot read: offers the paths that its policies name, and a box for any other. */
 export function OpenPath({ title, folder }: { title: string; folder?: Item }) {

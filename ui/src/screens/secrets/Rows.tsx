@@ -77,7 +77,7 @@ function RowEditor({ row, position, plain, onChange, onRemove }: RowProps) {
         class={shown || !row.text ? "mono" : "mono concealed"}
         aria-label={`Value of ${name}`}
         placeholder="Value"
-        rows={shown ? Math.min(row.text.split("\n").length, 12) : 1}
+        rows={Math.min(row.text.split("\n").length, shown ? 12 : 3)}
         value={row.text}
         onInput={(event) => onChange({ text: event.currentTarget.value })}
       />

@@ -7,7 +7,6 @@ import { useSession } from "../../app/session";
 import {
   Alert,
   Async,
-  Badge,
   Button,
   Card,
   ConfirmDialog,
@@ -52,6 +51,8 @@ import { Values } from "./Values";
 export type Can = (operation: string, ...anyOf: Capability[]) => boolean;
 
 const OPERATIONS = ["data", "metadata", "delete", "undelete", "destroy", "rotation"];
+const WHO_CAN_READ = "sys/access-analysis/path";
+const AUDIT_SEARCH = "sys/audit-search";
 const VIEWS = { Values: undefined, History: "history", Settings: "settings", Rotation: "rotation" };
 
 export function SecretPage({ secret }: { secret: Item }) {
@@ -180,6 +181,7 @@ interface OverviewProps {
 function Overview({ secret, version, metadata, can }: OverviewProps) {
   const changeCount = useStore(changes);
   const listsKeys = secret.mount.versioned && !useSession()?.limitedUses;
+  const canOnPath = useCapabilities([WHO_CAN_READ, AUDIT_SEARCH]);
   const keys = useQuery(async (signal) => (listsKeys ? readKeys(secret, version, signal) : undefined), [changeCount]);
   if (keys.loading || (metadata.loading && !metadata.data)) return <Loading />;
 
@@ -197,6 +199,17 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
     return contents.data;
   };
 
+  const links = [
+    [WHO_CAN_READ, "/policies/who", "Who can read this"] as const,
+    [AUDIT_SEARCH, "/audit", "Audit log"] as const,
+  ]
+    .filter(([path]) => canOnPath(path, "read", "update"))
+    .map(([, to, label]) => (
+      <Link key={to} to={to} query={{ path: dataPath }}>
+        {label}
+      </Link>
+    ));
+
   let values = (
     <Values key={changeCount} title={number ? `Version ${number}` : "Values"} keys={keys.data?.keys} load={load} />
   );
@@ -208,7 +221,7 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
     );
   } else if (data?.deleted_time) {
     return null;
-  } else if (entry && state !== "active" && !keys.data) {
+  } else if (entry && state !== "active" && !keys.data?.keys) {
     const undelete = <Button onClick={() => changeVersions(secret, "undelete", entry.version)}>Undelete</Button>;
     values = (
       <Card>
@@ -259,15 +272,11 @@ function Overview({ secret, version, metadata, can }: OverviewProps) {
             ["API path", <code key="path">/v1/{dataPath}</code>],
             [
               "Access",
-              <span class="row links" key="access">
-                <Link to="/policies/who" query={{ path: dataPath }}>
-                  Who can read this
-                </Link>
-                <Link to="/audit" query={{ path: dataPath }}>
-                  Audit log
-                </Link>
-                {isDenied(metadata.error) && <Badge>No access to metadata</Badge>}
-              </span>,
+              links.length ? (
+                <span class="row links" key="access">
+                  {links}
+                </span>
+              ) : undefined,
             ],
           ]}
         />

@@ -51,6 +51,7 @@ export interface Listing {
 }
 
 const LIST_LIMIT = 10_000;
+const QUERY_BYTES_MAX = 3000;
 
 /** Counts the changes that this tab has made. Screens reload when it increases. */
 export const changes = new Store(0);
@@ -112,17 +113,47 @@ export function listFolder(folder: Item, after = ""): Promise<Listing> {
   return listing;
 }
 
+export interface Summary extends Pick<Metadata, "deleted_time" | "description"> {
+  name: string;
+  current: Version | null;
+  rotation: { enabled: boolean; problem: string } | null;
+}
+
+/** Read the metadata of some secrets in a folder. The response omits those that the token may not know about. */
+export async function readSummaries(folder: Item, names: string[], signal: AbortSignal): Promise<Summary[]> {
+  const summaries: Summary[] = [];
+  for (const batch of batchesOf(names)) {
+    const query = { list: true, details: true, names: batch };
+    summaries.push(...(await api.read<{ secrets: Summary[] }>(apiPath(folder, "metadata"), { query, signal })).secrets);
+  }
+  return summaries;
+}
+
+function* batchesOf(names: string[]): Generator<string[]> {
+  let batch: string[] = [];
+  for (const name of names) {
+    batch.push(name);
+    if (encodeURIComponent(batch.join()).length < QUERY_BYTES_MAX) continue;
+    yield batch;
+    batch = [];
+  }
+  if (batch.length) yield batch;
+}
+
 export function readMetadata(secret: Item, signal?: AbortSignal): Promise<Metadata> {
   return api.read<Metadata>(apiPath(secret, "metadata"), { query: { details: true }, signal });
 }
 
-/** Read a version's key names without its values. */
+/** Read a version's key names without its values. A deleted version has no names. */
 export async function readKeys(secret: Item, version: number | undefined, signal: AbortSignal) {
-  const { subkeys, metadata } = await api.read<{ subkeys: JsonObject; metadata: Version }>(apiPath(secret, "subkeys"), {
-    query: { version, depth: 1 },
-    signal,
-  });
-  return { keys: Object.keys(subkeys ?? {}), version: metadata.version };
+  const { subkeys, metadata } = await api.read<{ subkeys: JsonObject | null; metadata: Version }>(
+    apiPath(secret, "subkeys"),
+    {
+      query: { version, depth: 1 },
+      signal,
+    },
+  );
+  return { keys: subkeys ? Object.keys(subkeys) : undefined, version: metadata.version };
 }
 
 /** Read a version's values. Call this only when the user asks for them: the audit log records it as their read. */

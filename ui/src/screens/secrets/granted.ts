@@ -1,0 +1,26 @@
+/** Finds the parts of a mount that a narrow policy opens. */
+import type { Grant } from "../../api/access";
+import { apiPath, type Item, isFolder, type Mount, parentOf } from "./kv";
+
+/** Return the paths below a folder, relative to it, that the token's policies name. */
+export function grantedPaths(folder: Item, grants: Grant[]): string[] {
+  const paths = grants.flatMap(({ path, glob }) =>
+    [apiPath(folder, "data"), apiPath(folder, "metadata")]
+      .filter((prefix) => path.startsWith(prefix))
+      .map((prefix) => path.slice(prefix.length))
+      .map((below) => (glob && !isFolder(below) ? parentOf(below) : below)),
+  );
+  return [...new Set(paths)].filter((path) => path && !paths.includes(`${path}/`)).sort();
+}
+
+/** Return where to search a mount: its root if the token may list that, and otherwise its outermost granted folders. */
+export function searchRoots(mount: Mount, grants: Grant[]): Item[] {
+  const root = { mount, path: "" };
+  const listPath = apiPath(root, "metadata");
+  if (grants.some(({ path, glob }) => (glob ? listPath.startsWith(path) : [path, `${path}/`].includes(listPath))))
+    return [root];
+  const folders = grantedPaths(root, grants).filter(isFolder);
+  return folders
+    .filter((path) => !folders.some((other) => other !== path && path.startsWith(other)))
+    .map((path) => ({ mount, path }));
+}
