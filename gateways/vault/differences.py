@@ -74,7 +74,7 @@ def versioned_path_hint(operation: str) -> str:
 _UNSUPPORTED: Mapping[str, str] = {
     "sys/config/control-group": "set how long a request waits for approval in its policy, as the ttl of control_group",
     "sys/config/reload": "send SIGHUP to the node to reload its certificates; other settings are read at startup",
-    "sys/config/ui": "Holdfast has no web interface",
+    "sys/config/ui": "set custom_response_headers on the listener to add headers to the web UI",
     "sys/experiments": "Holdfast has no experiments",
     "sys/generate-recovery-token": "Holdfast has no recovery mode: see `holdfastd recover`",
     "sys/internal/counters": "Holdfast does not count clients: see sys/metrics",

@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -119,6 +120,8 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
     with whole.development_node() as variables:
         assert whole.puts_and_gets(variables)
         assert client.puts_and_gets(variables)
+        with urllib.request.urlopen(f"{variables['VAULT_ADDR']}/ui/assets/app.js", timeout=60) as script:
+            assert script.read() == (ROOT / "gateways/ui/static/app.js").read_bytes()
 
     assert client.has("client")
     assert not any(map(client.has, ("server", "cluster", "storage", "core", "chaos", "benchmarks")))

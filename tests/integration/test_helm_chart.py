@@ -31,6 +31,7 @@ ANY_POD = [{"podSelector": {}}]
 EVERY_OPTION = {
     "image": {"repository": "registry.example.com/holdfast", "tag": "1", "pullSecrets": ["registry"]},
     "bindAddress": "[::]",
+    "ui": False,
     "clusterSecret": {"existingSecret": "own"},
     "tls": {"issuerRef": {"name": "internal"}, "extraDnsNames": ["vault.example.com"], "disableForClients": True},
     "autoUnseal": {"type": "awskms", "key": {"key_id": "alias/holdfast", "region": "eu-central-1"}},
@@ -100,7 +101,7 @@ def test_the_options_reach_node_yaml_and_the_custom_resources(monkeypatch: pytes
     monkeypatch.setenv("HOLDFAST_API_ADVERTISE", "vault-0:8200")
     monkeypatch.setenv("HOLDFAST_CLUSTER_ADVERTISE", "vault-0:8201")
     config = parse(by_kind["ConfigMap"]["data"]["node.yaml"], Path("node.yaml"))
-    assert (config.api.bind, config.api.tls_disable) == ("[::]:8200", True)
+    assert (config.api.bind, config.api.tls_disable, config.ui) == ("[::]:8200", True, False)
     assert config.api.x_forwarded_for_authorized_addrs == ("10.0.0.0/8",)
     assert config.seal.provider_keys == {"awskms": EVERY_OPTION["autoUnseal"]["key"]}
 
