@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from holdfast.benchmarks.browsing import browse
 from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.overload import overload
@@ -29,6 +30,7 @@ def main() -> None:
       holdfast-bench run
       holdfast-bench run get put --server holdfast --server holdfast@4d218e3
       holdfast-bench scale --secrets 100000
+      holdfast-bench browse
       holdfast-bench requests
       holdfast-bench stalls
       holdfast-bench consensus --format=json
@@ -41,6 +43,7 @@ def main() -> None:
 main.add_command(fleet)
 main.add_command(run)
 main.add_command(scale)
+main.add_command(browse)
 main.add_command(results)
 main.add_command(requests)
 main.add_command(consensus)
