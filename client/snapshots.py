@@ -152,6 +152,30 @@ class Snapshots:
         inspect(Path(path))
         return self._send_file(Path(path), force=force, progress=progress)
 
+    def load(self, path: str | Path, *, progress: Progress = _no_progress) -> str:
+        """Upload a snapshot without restoring it, and return its id for the `snapshot` parameter of sys/kv/restore.
+
+        The cluster keeps the file for an hour. Raises LocalError for a damaged file, besides the errors of any call.
+
+            snapshot_id = client.snapshots.load("holdfast.hfsnap")
+        """
+        inspect(Path(path))
+        call = Call(
+            _SERVICE + "LoadSnapshot", pb.LoadSnapshotRequest(), pb.LoadSnapshotResponse, _identity, Effect.READ
+        )
+
+        def attempt(address: str, metadata: tuple[tuple[str, str], ...]) -> pb.LoadSnapshotResponse:
+            send = self._channel(address).stream_unary(
+                call.method,
+                request_serializer=pb.LoadSnapshotRequest.SerializeToString,
+                response_deserializer=pb.LoadSnapshotResponse.FromString,
+            )
+            with Path(path).open("rb") as file:
+                messages = (pb.LoadSnapshotRequest(data=part) for part in _parts(file, progress))
+                return send(messages, timeout=STREAM_S_MAX, metadata=metadata)
+
+        return str(self._attempts(call, attempt).snapshot_id)
+
     def list(self) -> StoredSnapshots:
         """Return the leader's scheduled snapshots, newest first.
 
@@ -225,11 +249,14 @@ def _receive(stream: Iterator[pb.SaveSnapshotResponse], new: NewFile, progress: 
 def _messages(
     options: pb.RestoreSnapshotRequest, file: BinaryIO, progress: Progress
 ) -> Iterator[pb.RestoreSnapshotRequest]:
-    size = os.fstat(file.fileno()).st_size
     yield options
-    offset = 0
-    while data := file.read(PART_BYTES):
-        part = pb.RestorePart(offset=offset, data=data, check=check_of(offset, data))
+    for part in _parts(file, progress):
         yield pb.RestoreSnapshotRequest(data=part)
+
+
+def _parts(file: BinaryIO, progress: Progress) -> Iterator[pb.RestorePart]:
+    size, offset = os.fstat(file.fileno()).st_size, 0
+    while data := file.read(PART_BYTES):
+        yield pb.RestorePart(offset=offset, data=data, check=check_of(offset, data))
         offset += len(data)
         progress(offset, size)

@@ -14,7 +14,11 @@ from holdfast.proto.errors import InvalidArgument
 TIMEOUT_KEY = "timeout_s"
 """The scope key of the listener's `max_request_duration`. A worker process relays it with the rest of the scope."""
 
-_SNAPSHOT_UPLOADS = {*(f"/v1/{path}" for path in SNAPSHOT_PATHS), "/holdfast.v1.SnapshotService/RestoreSnapshot"}
+_SNAPSHOT_UPLOADS = {
+    *(f"/v1/{path}" for path in SNAPSHOT_PATHS),
+    "/holdfast.v1.SnapshotService/RestoreSnapshot",
+    "/holdfast.v1.SnapshotService/LoadSnapshot",
+}
 
 
 def apply_rules(app: App, settings: ListenerSettings) -> App:

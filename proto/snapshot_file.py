@@ -152,13 +152,14 @@ class SnapshotReader:
     """Reads and verifies a snapshot from the start of an open file. Raises SnapshotDamaged.
 
     The records can be trusted only after `records` has finished without an error. `metadata`, `digest` and `size` then
-    describe the whole file.
+    describe the whole file. `block` is the block that `records` has read last, which ends at the offset `size`.
     """
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
         self._digest = hashlib.sha256()
         self.size = 0
+        self.block = b""
         head = self._read_exactly(_HEAD.size)
         magic, form, length = _HEAD.unpack(head)
         if magic != MAGIC:
@@ -192,10 +193,10 @@ class SnapshotReader:
         while length := _LENGTH.unpack(self._read_exactly(_LENGTH.size))[0]:
             if length > BLOCK_BYTES_MAX:
                 raise _damaged("a length in it is")
-            block = self._read_exactly(length)
+            block = self.block = self._read_exactly(length)
             content.update(block)
             total += length
-            for key, value in _split(block):
+            for key, value in split_block(block):
                 name = CLASSES.get(key[:1])
                 if name is None or key <= last:
                     raise _damaged("the order of its records is")
@@ -227,7 +228,8 @@ class SnapshotReader:
         return self._digest.digest()
 
 
-def _split(block: bytes) -> Iterator[tuple[bytes, bytes]]:
+def split_block(block: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the key and the value of each record in a block. Raises SnapshotDamaged."""
     at = 0
     while at < len(block):
         if at + _KEY_LENGTH.size > len(block):

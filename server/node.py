@@ -40,6 +40,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.request import Request, Response
 from holdfast.core.watch import Watches
+from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.asgi import App
 from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
@@ -92,9 +93,11 @@ from holdfast.server.member_status import MemberStatus, MemberStatuses
 from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.peer_certificates import PeerCertificate
 from holdfast.server.process import DataFolder
+from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.sealing import Sealing
+from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
 from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
@@ -310,6 +313,7 @@ class Node:
                 check_disk_space=self._disk.check_here,
                 runtime=runtime,
             )
+        self._loaded_snapshots = LoadedSnapshots(self._seal, self._distribution, self._schedule, runtime)
 
     def _make_leader_loops(self) -> None:
         """Create the loops that run the leader's background jobs after `start`."""
@@ -323,6 +327,7 @@ class Node:
             loop("certificates", self._certificates.step),
             loop("certificate files", self._certificates.reload_if_changed),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
+            loop("loaded snapshots", self._loaded_snapshots.step),
             loop("feature level", self._feature_level.step),
             loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
             *self._upkeep.loops(loop),
@@ -446,6 +451,7 @@ class Node:
                 query_member=statuses.query,
             ).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
+            *kv_mounts(self._loaded_snapshots, PathFilters(self._replication, consensus, self._barrier).check_transfer),
             *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
@@ -683,6 +689,7 @@ class Node:
         for loop in self._loops:
             await loop.stop()
         await self._upkeep.leases.stop()
+        self._loaded_snapshots.stop()
         if self._schedule is not None:
             self._schedule.stop()
         await self._sealing.stop()

@@ -205,6 +205,16 @@ class Transaction:
         del self._relied_on[relied_on:]
         return result
 
+    def read_mark(self) -> tuple[int, int]:
+        """Return a mark of the reads so far, for `forget_reads`."""
+        return len(self._read), len(self._relied_on)
+
+    def forget_reads(self, mark: tuple[int, int]) -> None:
+        """Forget the reads since a mark, as `unchecked` does. No write that remains may depend on them."""
+        while len(self._read) > mark[0]:
+            self._read.popitem()
+        del self._relied_on[mark[1] :]
+
     def cache_put(self, name: Hashable, value: Any, *, size_bytes: int = 0, without: Hashable = None) -> None:
         """Cache a value computed from all reads so far, for `cache_get` to return until one of those records changes.
 

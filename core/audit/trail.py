@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from datetime import datetime
 from typing import Any, Literal, NamedTuple
 
@@ -90,6 +90,11 @@ class AuditTrail:
         """The name and canonical path of each effect: an operation that the request performs besides its own."""
         self.approved: AuditTrail | None = None
         """If this request executes an approved request, the audit trail of that request, which gets the same outcome.
+        """
+        self.delegated: dict[Hashable, tuple[AuditTrail, HoldfastError | None]] | None = None
+        """The trails of the requests that the handler made for the caller, each with the error that rejected it.
+
+        The others get this request's error, or an empty response.
         """
         self._subrequests: dict[tuple[str, bool], Sequence[bytes]] | None = None
 
@@ -241,10 +246,18 @@ class AuditTrail:
         entry = self._entry("response", self._hasher, error, response)
         lines = (entry.encode(),) if self._noted is None else (self._noted.encode(), entry.encode())
         self._noted, self._decided = None, True
-        if self._subrequests is None and self.approved is None:
+        if self._subrequests is None and self.approved is None and self.delegated is None:
             return lines
         approved = () if self.approved is None else self.approved.lines_of_outcome(response=response, error=error)
-        return (*lines[:-1], *self.take_subrequest_lines(), *approved, lines[-1])
+        return (*lines[:-1], *self.take_subrequest_lines(), *self._delegated_lines(error), *approved, lines[-1])
+
+    def _delegated_lines(self, error: HoldfastError | None) -> Sequence[bytes]:
+        lines: list[bytes] = []
+        for trail, own_error in (self.delegated or {}).values():
+            failure = own_error or error
+            lines += trail.lines_of_outcome(response=None if failure else Response(), error=failure)
+        self.delegated = None
+        return lines
 
     async def recorded(self, begun: asyncio.Future[bool]) -> None:
         """Wait until a device has stored the entries. begun: the result of `begin_outcome`. Raises AuditFailed."""

@@ -15,10 +15,11 @@ from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.revocation_jobs import end_mount
-from holdfast.core.mounts.scope import LOCAL_NAMESPACES, Scope
+from holdfast.core.mounts.scope import LOCAL_NAMESPACES, RETAINED, Scope, retained_prefix
 from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.plugin.walking import walk
 from holdfast.storage.transaction import Transaction
 
 PIECE = 200
@@ -114,7 +115,7 @@ class GarbageCollector:
                 ):
                     return False  # enabled during this scan
                 if not await self._has_leases(txn, [uuid]):
-                    await remove_below(txn, f"{below}/{uuid}", PIECE)
+                    await _remove_mount_records(txn, scope, f"{below}/{uuid}")
                     return True
         self._clean = tables if clean else None
         return False
@@ -176,7 +177,7 @@ class GarbageCollector:
             uuids = [prefix.rpartition("/")[2]]
             if await self._has_leases(txn, uuids) or self._secondaries_need(txn, table_path, prefix, uuids):
                 continue
-            if not await remove_below(txn, prefix, PIECE):
+            if not await _remove_mount_records(txn, scope, prefix):
                 others = [other for other in table.dropping if other != prefix]
                 txn.put(table_path, MountTable(table.mounts, others).encode())
                 self.dropped += 1
@@ -212,6 +213,16 @@ async def _mounts_below(txn: Transaction, prefix: str) -> list[str]:
         return []
     table = MountTable.decode(record)
     return [mount.uuid for mount in table.mounts.values()] + [gone.rpartition("/")[2] for gone in table.dropping]
+
+
+async def _remove_mount_records(txn: Transaction, scope: Scope, prefix: str) -> int:
+    """Remove a page of a disabled mount's records, and return their number. Its RETAINED folder is moved first."""
+    retained = await walk(txn, f"{prefix}/{RETAINED}", limit=PIECE)
+    for name in retained:
+        if (record := await txn.get(f"{prefix}/{RETAINED}/{name}")) is not None:
+            txn.put(f"{retained_prefix(scope, prefix)}/{RETAINED}/{name}", record)
+            txn.delete(f"{prefix}/{RETAINED}/{name}")
+    return len(retained) or await remove_below(txn, prefix, PIECE)
 
 
 async def remove_below(txn: Transaction, path: str, count: int) -> int:

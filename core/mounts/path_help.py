@@ -44,6 +44,8 @@ def capabilities(spec: PathSpec, operation: Operation) -> list[str]:
         if declared.action.guard is not Guard.TOKEN:
             return []
         operation, _ = declared.action.allowed_as or (operation, "")
+    if declared is not None and declared.delegates:
+        return []
     if getattr(spec, "unauthenticated", False) or getattr(spec, "every_token", False):
         return []
     if operation in (Operation.CREATE, Operation.UPDATE) and spec.exists is not None:

@@ -335,12 +335,15 @@ _Patterns = Sequence[tuple[Pattern, PathSpec]]
 def _compile(engine: Engine, *, system: bool = False) -> _Patterns:
     patterns = [(Pattern.compile(spec.pattern), with_paging(spec)) for spec in engine.paths()]
     if not system and any(
-        spec.tree or spec.own or spec.every_token or any(operation.action for operation in spec.operations.values())
+        spec.tree
+        or spec.own
+        or spec.every_token
+        or any(operation.action or operation.delegates for operation in spec.operations.values())
         for _, spec in patterns
     ):
         raise ValueError(
             f"engine {engine.type!r} uses a feature that is reserved for the core's own engines: tree, own,"
-            " every_token or an action"
+            " every_token, delegates or an action"
         )
     return patterns
 

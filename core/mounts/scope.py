@@ -14,6 +14,9 @@ ROOT_ID = "root"
 LOCAL_NAMESPACES = "local/ns"
 """The prefix of the unreplicated data of non-root namespaces, each under its UUID."""
 
+RETAINED = "retained"
+"""The folder of a mount's storage that outlives the mount: garbage collection moves it below `retained_prefix`."""
+
 
 @dataclass(frozen=True)
 class Scope:
@@ -71,3 +74,9 @@ def scope_of_local(prefix: str) -> Scope:
     """Return the scope that owns a prefix from `Scope.local`. Only its UUID is set."""
     names = prefix.split("/")
     return Scope("", names[2], "") if names[1] == "ns" else ROOT
+
+
+def retained_prefix(scope: Scope, mount_prefix: str) -> str:
+    """Return the storage prefix that receives the RETAINED folder of the disabled mount with this prefix."""
+    name = f"disabled-mounts/{mount_prefix.rpartition('/')[2]}"
+    return scope.local(name) if mount_prefix.startswith("local/") else scope.shared(name)

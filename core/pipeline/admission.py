@@ -24,6 +24,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.call import Admitted, Call, HandOver, MainProcess
 from holdfast.core.pipeline.contexts import Contexts, view_of
+from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.contract import Action
@@ -282,11 +283,14 @@ class Admission:
             )
         ]
 
-    async def route(self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False) -> Admitted:
+    async def route(
+        self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False, delegated: bool = False
+    ) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts.
 
         stream: the request opens a stream, so it cannot run the write that verifies MFA codes or starts an approval. If
             a policy requires either and the request has not obtained it, NeedsAuthorization is raised.
+        delegated: the request is a step of another. It is checked like a stream, and its decision is not cached.
         """
         request, namespace_path = call.request, call.namespace_path
         try:
@@ -294,7 +298,7 @@ class Admission:
         except Fatal:
             raise
         except HoldfastError:
-            if not call.open:
+            if not (call.open or await self._needs_no_grant(call, txn, token)):
                 await self._check_policies(
                     txn, token, self._access_request(call, namespace_path, token, request.operation)
                 )
@@ -309,7 +313,7 @@ class Admission:
                     call, txn, admitted, operation, same_for_siblings=False
                 )  # bounded by the number of such paths
             return admitted
-        if route.path_spec.every_token:
+        if route.path_spec.every_token or (route.spec.delegates and await self._needs_no_grant(call, txn, token)):
             return Admitted(token, route, context)
         sudo, fields = route.path_spec.sudo, route.spec.fields
         decisions = await self.decisions(
@@ -331,7 +335,7 @@ class Admission:
         admitted = Admitted(token, route, context)
         if call.request.leave:
             admitted = without_handler(admitted)
-        if stream or call.settled is not None:
+        if stream or delegated or call.settled is not None:
             check_authorization(call.settled, decisions, operation.value)
         if not all(one.allowed for one in decisions):
             if self._main is not None:  # MFA codes and approvals
@@ -340,7 +344,7 @@ class Admission:
             return await enforce_conditions(
                 call, txn, admitted, decisions, operation.value, node_id=origin_node, random_bytes=random_bytes
             )
-        if call.request.leave:
+        if call.request.leave or delegated or route.spec.delegates:
             return admitted
         if of_effects is not None and not operation.writes:
             return admitted  # the audit entries of cached reads have no effects
@@ -353,6 +357,21 @@ class Admission:
             )
             self.decision_cache.put(call, txn, admitted, operation, same_for_siblings=same_for_siblings)
         return admitted
+
+    async def _needs_no_grant(self, call: Call, txn: Transaction, token: AuthenticatedToken) -> bool:
+        """Return whether a request's operation declares `delegates`, and no rule grants or denies it."""
+        operation = call.request.operation
+        operations = call.found.spec.operations if isinstance(call.found, MatchedPath) else {}
+        if operation not in operations or not operations[operation].delegates:
+            return False
+        access = self._access_request(call, call.namespace_path, token, operation)
+        return (await self._policy.decide(txn, token, access)).reason in (Reason.NO_RULE, Reason.MISSING)
+
+    async def _admit_delegated(self, parent: Call, token: AuthenticatedToken, call: Call, txn: Transaction) -> Admitted:
+        """Route and authorize a request that the handler of `parent` makes for its caller."""
+        call.trail.token, call.trail.identity_policies = parent.trail.token, parent.trail.identity_policies
+        await self._locate(call, txn)
+        return await self.route(call, txn, token, delegated=True)
 
     def _access_request(
         self,
@@ -445,6 +464,9 @@ class Admission:
         if token.scope != call.namespace_path.scope:
             auth_mounts = call.mounts.auth_uuids | (await mount_table(txn, token.scope)).auth_uuids
         context = self.context_of(call, txn, route, token, auth_mounts)
+        if route.spec.delegates:
+            delegate = CallerDelegate(call, txn, partial(self._admit_delegated, call, token))
+            context = msgspec.structs.replace(context, delegate=delegate)
         return route, context, await self._effective_operation(txn, route, context)
 
     async def _effective_operation(self, txn: Transaction, route: Route, context: HandlerContext) -> Operation:

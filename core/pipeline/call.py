@@ -101,7 +101,7 @@ class Admitted(msgspec.Struct, frozen=True):
     def stores(self) -> bool:
         """Whether the request adds data to a secrets engine or to the token's cubbyhole."""
         spec, mount = self.route.path_spec, self.route.mount
-        own = spec.own or (mount is not None and mount.kind is Kind.SECRET)
+        own = spec.own or self.route.spec.delegates or (mount is not None and mount.kind is Kind.SECRET)
         return own and not self.route.spec.frees and self.context.operation in _STORING
 
     def __repr__(self) -> str:

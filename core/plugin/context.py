@@ -10,6 +10,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.plugin.delegation import Delegate
 from holdfast.core.plugin.effects import Check, CheckEffect, Effect, EffectRequest, RouteEffect
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.request import Operation, Response
@@ -180,6 +181,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     api_url: the URL that this node advertises to clients; empty outside a node.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
     vault_api: whether the request came through Vault's HTTP API, where some defaults differ from those of gRPC.
+    delegate: acts on other mounts for the caller, if the operation declares `delegates`. For the core's own engines.
     """
 
     operation: Operation
@@ -209,6 +211,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     check_effect: CheckEffect | None = None
     default_ttl_s: int = 0
     api_url: str = ""
+    delegate: Delegate | None = None
 
     async def authorize(
         self,

@@ -86,6 +86,8 @@ class OperationSpec:
     imports: the operation stores data from a Vault snapshot that the public API cannot set, such as IDs or password
         hashes. It requires a root token, works only between `sys/import/begin` and `sys/import/activate`, and is left
         out of help and OpenAPI. It must be idempotent, because an interrupted import is run again.
+    delegates: the handler acts through `HandlerContext.delegate`, which authorizes each step, so the path needs no
+        grant. A rule that denies or grants the path still applies. For the core's own engines only.
     """
 
     handler: Handler
@@ -104,6 +106,7 @@ class OperationSpec:
     effects: tuple[RouteEffect, ...] = ()
     coalesces: bool = False
     imports: bool = False
+    delegates: bool = False
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,16 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     encrypt_backup,
 )
 from holdfast.engines.kv.details import all_details
-from holdfast.engines.kv.records import DELETED, decode_secret, load_for_update, not_found, remove, version_data_key
+from holdfast.engines.kv.records import (
+    DELETED,
+    SECRET_ID_BYTES,
+    decode_secret,
+    load_for_update,
+    moved_key,
+    not_found,
+    remove,
+    version_data_key,
+)
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
@@ -69,7 +78,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     await check_may_create(ctx, f"data/{backup.path}")
     existing = decode_secret(await view.get(f"meta/{backup.path}"))
     if existing is not None and existing.gone(ctx.now):
-        remove(view, backup.path, existing)
+        await remove(view, backup.path, existing, ctx.now)
     elif existing is not None:
         raise AlreadyExists(
             "a secret already exists at the backup's path: delete and purge it first",
@@ -77,7 +86,9 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         )
     secret = decode_secret(backup.secret)
     assert isinstance(secret, Secret)
-    view.put(f"meta/{backup.path}", backup.secret)
+    if await view.get(moved_key(secret)) is not None:  # the original still uses the id, at another path
+        secret = msgspec.structs.replace(secret.with_version_ids(), id=ctx.random_bytes(SECRET_ID_BYTES).hex())
+    view.put(f"meta/{backup.path}", secret.encode())
     if backup.policy:
         view.put(f"policy/{secret.id}", backup.policy)
     for number, body in backup.data.items():

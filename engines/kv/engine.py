@@ -31,6 +31,7 @@ from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_
 from holdfast.engines.kv.database_rotation import Databases
 from holdfast.engines.kv.detailed_list import DetailedLister
 from holdfast.engines.kv.details import read_with_details, select_version_to_read
+from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.fields import (
     ATTRIBUTES,
     DELETION,
@@ -54,6 +55,7 @@ from holdfast.engines.kv.metadata import (
     patch_metadata,
     read_config,
     read_metadata,
+    readable_custom_metadata,
     write_config,
     write_metadata,
 )
@@ -86,6 +88,7 @@ from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.rotating import rotate_due
 from holdfast.engines.kv.rotation import Rotation
 from holdfast.engines.kv.rotation_paths import ROTATION_PATHS
+from holdfast.engines.kv.search import SEARCH, SearchingLister
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import UnversionedEngine
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -235,6 +238,9 @@ async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
         changed, destroyed = secret.with_destroyed(numbers)
         store(ctx, view, secret, changed)
         drop(view, secret, destroyed)
+        if destroyed:
+            written = max(secret.versions[number].created for number in destroyed)
+            await record_erasure(view, ctx.fields["path"], written, ctx.now)
     return _EMPTY_RESPONSE
 
 
@@ -360,7 +366,9 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.UPDATE: _PUT_METADATA,
             Operation.PATCH: OperationSpec(patch_metadata, "Update part of a secret's metadata.", SETTINGS_PATCH),
             Operation.LIST: OperationSpec(
-                with_recovery_info(DetailedLister("data/", effects.LIST)), "List the keys under a path.", DETAILED_PAGE
+                with_recovery_info(SearchingLister(DetailedLister("data/", effects.LIST), readable_custom_metadata)),
+                "List the keys under a path, or search below it.",
+                {**DETAILED_PAGE, **SEARCH},
             ),
             Operation.DELETE: OperationSpec(
                 with_recovery_info(delete_secret), "Delete a secret with all its versions.", DELETION

@@ -32,6 +32,12 @@ async def last_access_date(view: StorageView, secret: Secret) -> str:
     return "" if day is None else date.fromordinal(int(day)).isoformat()
 
 
+async def copy_access_date(source: StorageView, secret: Secret, destination: StorageView, copy: Secret) -> None:
+    """Give the copy of a secret the original's last access date."""
+    if secret.id and (day := await source.get(f"{_FOLDER}/{secret.id}")) is not None:
+        destination.put(f"{_FOLDER}/{copy.id}", day)
+
+
 def delete_access_date(view: StorageView, secret: Secret) -> None:
     """Delete the secret's last access date."""
     if secret.id:

@@ -4,13 +4,23 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
-from holdfast.engines.kv.effects import authorize_metadata_changes
+from holdfast.engines.kv.effects import AWS_ACTIONS, DESCRIBE, authorize_metadata_changes
 from holdfast.engines.kv.fields import MOUNT_SETTINGS, merge_custom_metadata, settings
 from holdfast.engines.kv.last_access import last_access_date
-from holdfast.engines.kv.records import CONFIG, load, load_for_update, new_secret, not_found, read_settings, store
+from holdfast.engines.kv.records import (
+    CONFIG,
+    decode_secret,
+    load,
+    load_for_update,
+    new_secret,
+    not_found,
+    read_settings,
+    store,
+)
+from holdfast.engines.kv.resource_policy import denies, parse_statements
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
 from holdfast.engines.kv.rotation import rotation_status
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -28,6 +38,19 @@ async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data=secret_metadata(secret))
     status = {"rotation": await rotation_status(ctx, view, secret), "accessed": await last_access_date(view, secret)}
     return Response(data={**all_details(secret), **status})
+
+
+async def readable_custom_metadata(ctx: HandlerContext, view: StorageView, path: str) -> dict[str, str] | None:
+    """Return the custom metadata of another secret than the request's, or None if the caller may not read it."""
+    if not await ctx.allows(Operation.READ, f"metadata/{path}"):
+        return None
+    secret = decode_secret(await view.get(f"meta/{path}"))
+    if secret is None or secret.gone(ctx.now):
+        return None
+    policy = await view.get(f"policy/{secret.id}") if secret.guarded else None
+    if policy is not None and denies(parse_statements(policy.decode()), AWS_ACTIONS[DESCRIBE], ctx.caller):
+        return None
+    return secret.custom_metadata
 
 
 async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:

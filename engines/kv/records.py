@@ -5,6 +5,8 @@ versions/<id>/<number>   the data of one version, in a `Form`
 accessed/<id>            the date on which the secret's value was last read
 policy/<id>              the secret's resource policy, if it has one
 purge/<hour>/<id>        the path of a deleted, recoverable secret; <hour> is its purge time in hours since 1970
+moved/<id>               marks a secret that was moved, so that a backup from its former path gets another id
+retained/erased/<hash>   which values were destroyed or purged (`erasures.py`)
 config                   the mount's configuration (`secret.MountSettings`), once it has been written
 
 A secret's records change in one batch, so metadata never refers to missing data.
@@ -22,6 +24,7 @@ from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, StorageView, StoredJson, StoredMember
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
+from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.transit_encryption import transit_decrypt
@@ -94,7 +97,7 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
     if existing is None or existing.deleted is None:
         return existing
     if existing.gone(ctx.now):
-        remove(view, ctx.fields["path"], existing)
+        await remove(view, ctx.fields["path"], existing, ctx.now)
         return None
     if not deleted_ok:
         raise FailedPrecondition(
@@ -104,9 +107,13 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
     return existing
 
 
-def remove(view: StorageView, path: str, secret: Secret) -> None:
+async def remove(view: StorageView, path: str, secret: Secret, now: datetime) -> None:
     """Permanently remove a secret and all its records."""
     view.delete(f"meta/{path}")
+    await record_erasure(view, path, secret.last_written, now)
+    if not secret.id:  # an unversioned secret has no other records
+        return
+    view.delete(moved_key(secret))
     accesses.delete_access_date(view, secret)
     drop(view, secret, secret.stored_versions())
     if secret.purged is not None:
@@ -115,6 +122,11 @@ def remove(view: StorageView, path: str, secret: Secret) -> None:
         view.delete(f"policy/{secret.id}")
     if secret.rotates:
         view.delete(f"rotation/{secret.id}")
+
+
+def moved_key(secret: Secret) -> str:
+    """Return the storage key that exists while a secret has the id that it had at another path."""
+    return f"moved/{secret.id}"
 
 
 def purge_index_key(secret: Secret, purged: datetime) -> str:

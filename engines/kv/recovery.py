@@ -69,7 +69,7 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
         window_s = mount.recovery_window_s  # AWS's clients always send a window
     if not window_s:
         await ctx.authorize(effects.PURGE)
-        remove(view, ctx.fields["path"], secret)
+        await remove(view, ctx.fields["path"], secret, ctx.now)
         return Response()
     if secret.deleted is None:
         purged = ctx.now + timedelta(seconds=window_s)
@@ -99,7 +99,7 @@ async def purge_secret(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is None or (ctx.data["deleted"] and secret.deleted is None):
         raise not_found()
     await check_unprotected(view)
-    remove(view, ctx.fields["path"], secret)
+    await remove(view, ctx.fields["path"], secret, ctx.now)
     return Response()
 
 
@@ -122,7 +122,7 @@ async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
             path = (await view.get(f"{PURGE}/{hour}/{name}") or b"").decode()
             secret = decode_secret(await view.get(f"meta/{path}")) if path else None
             if secret is not None and secret.id == name and secret.gone(context.now):
-                remove(view, path, secret)
+                await remove(view, path, secret, context.now)
                 context.audit(effects.PURGE, {"path": path})
                 remaining -= 1
         if remaining <= 0:

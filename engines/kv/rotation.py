@@ -272,3 +272,10 @@ def save_rotation(view: StorageView, secret_id: str, before: Rotation | None, af
     if after.due:
         view.put(due_at(after.due, FOLDER, secret_id), b"")
     save(view, f"{FOLDER}/{secret_id}", after)
+
+
+def delete_rotation(view: StorageView, secret_id: str, rotation: Rotation) -> None:
+    """Delete a rotation and its entry in the due index."""
+    if rotation.due:
+        view.delete(due_at(rotation.due, FOLDER, secret_id))
+    view.delete(f"{FOLDER}/{secret_id}")

@@ -104,6 +104,11 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         """Return the number of the version that a read returns by default, or 0 if there is none."""
         return self.stages.get(CURRENT, self.newest) if self.stages else self.newest
 
+    @property
+    def last_written(self) -> datetime:
+        """Return when the most recent version was written, or when the secret was created if it has no version."""
+        return max((version.created for version in self.versions.values()), default=self.created)
+
     def labels(self) -> dict[str, int]:
         """Map each stage label to its version number."""
         return labels_of(self.stages, self.newest, self.versions)
@@ -185,6 +190,12 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         labels = move_label(self.labels(), label, to, remove_from)
         changed = self._replace(stages=to_store(labels, self.newest, self.versions))
         return changed if changed.current == self.current else changed.with_tags(changed.current, self.custom_metadata)
+
+    def with_version_ids(self) -> Secret:
+        """Return the secret with its derived version ids stored, so that they survive a change of the secret's id."""
+        return self._with_versions(
+            {n: msgspec.structs.replace(v, name=id_of(self.id, n, v)) for n, v in self.versions.items()}
+        )
 
     def with_guard(self, *, guarded: bool) -> Secret:
         """Return the secret marked as having, or not having, a resource policy."""

@@ -19,8 +19,10 @@ from holdfast.common import json_codec, json_worker
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.effects import Effect, with_effects
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
+from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing import Lister
+from holdfast.engines.kv.search import SEARCH, SearchingLister
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound
 
 _FORMAT = "plain-1"
@@ -109,6 +111,9 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
+    record = await view.get(_path(ctx.fields))
+    if record is not None and is_unversioned(record):
+        await record_erasure(view, ctx.fields["path"], decode_unversioned(record).written, ctx.now)
     view.delete(_path(ctx.fields))
     return Response()
 
@@ -142,7 +147,11 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.CREATE: _WRITE,
             Operation.UPDATE: _WRITE,
             Operation.DELETE: OperationSpec(_delete, "Delete the secret."),
-            Operation.LIST: OperationSpec(Lister("", _LIST), "List the keys under a path.", PAGE),
+            Operation.LIST: OperationSpec(
+                SearchingLister(Lister("", _LIST)),
+                "List the keys under a path, or search below it.",
+                {**PAGE, **SEARCH},
+            ),
         },
         "An unversioned secret.",
         captures={"path": "The path of the secret, relative to the mount."},

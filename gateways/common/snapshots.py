@@ -19,6 +19,7 @@ from holdfast.proto.snapshot_file import STREAMED_FORMAT
 
 SNAPSHOT_PATH = "sys/storage/raft/snapshot"
 FORCE_PATH = "sys/storage/raft/snapshot-force"
+LOAD_PATH = "sys/storage/raft/snapshot-load"
 
 STREAM_S_MAX = 6 * 3600.0
 """How long a snapshot may take to be sent or received."""
@@ -72,6 +73,11 @@ class SnapshotStreams:
         if response.wrap_info is not None:
             raise ApprovalRequired(response)
         return response
+
+    async def load(self, request: Request, parts: AsyncIterator[bytes]) -> str:
+        """Receive a snapshot without restoring it, and return the id by which `sys/kv/restore` can read it."""
+        async with self._allowed(msgspec.structs.replace(request, operation=Operation.UPDATE, path=LOAD_PATH)):
+            return (await self._receive_file(parts)).hex()
 
     async def _receive_file(self, parts: AsyncIterator[bytes]) -> bytes:
         """Receive the file, store it durably, verify it, and return its SHA-256."""

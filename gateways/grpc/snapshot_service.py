@@ -9,7 +9,7 @@ from contextlib import aclosing
 
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call, request_of
-from holdfast.gateways.common.snapshots import SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
+from holdfast.gateways.common.snapshots import LOAD_PATH, SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
 from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc, streaming_rpc
 from holdfast.proto.errors import InvalidArgument
@@ -62,18 +62,25 @@ class SnapshotService:
         done = await self._streams.restore(request, _parts(messages), force=options.options.force)
         return to_message(pb.RestoreSnapshotResponse, done.data or {})
 
+    @streaming_rpc(lasts_s=STREAM_S_MAX)
+    async def LoadSnapshot(
+        self, messages: AsyncIterator[pb.LoadSnapshotRequest], call: Call
+    ) -> pb.LoadSnapshotResponse:
+        request = request_of(call, Operation.UPDATE, LOAD_PATH)
+        return pb.LoadSnapshotResponse(snapshot_id=await self._streams.load(request, _parts(messages)))
+
     @rpc
     async def ListSnapshots(self, message: pb.ListSnapshotsRequest, call: Call) -> pb.ListSnapshotsResponse:
         path = "sys/storage/raft/snapshot-auto/status/default"
         return to_message(pb.ListSnapshotsResponse, await ask(self._handle, call, Operation.READ, path))
 
 
-async def _parts(messages: AsyncIterator[pb.RestoreSnapshotRequest]) -> AsyncIterator[bytes]:
+async def _parts(messages: AsyncIterator[pb.RestoreSnapshotRequest | pb.LoadSnapshotRequest]) -> AsyncIterator[bytes]:
     """Yield the uploaded chunks. Raises InvalidArgument if a chunk is missing or corrupt."""
     offset = 0
     async for message in messages:
         part = message.data
-        if message.WhichOneof("part") != "data" or part.offset != offset:
+        if not message.HasField("data") or part.offset != offset:
             raise InvalidArgument("a chunk of the snapshot is missing or out of order", field="offset")
         if part.check != check_of(part.offset, part.data):
             raise InvalidArgument("a chunk of the snapshot was corrupted in transit; retry", field="check")

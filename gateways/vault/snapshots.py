@@ -1,20 +1,20 @@
-"""Vault's `sys/storage/raft/snapshot`: GET downloads a snapshot, and POST uploads one to restore."""
+"""Vault's `sys/storage/raft/snapshot`: GET downloads a snapshot, and POST uploads one to restore or to load."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
-from holdfast.core.request import Operation
+from holdfast.core.request import Operation, Response
 from holdfast.gateways.asgi import Receive, Send
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Entry, with_stall_timeout
-from holdfast.gateways.common.snapshots import FORCE_PATH, SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
+from holdfast.gateways.common.snapshots import FORCE_PATH, LOAD_PATH, SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
 from holdfast.gateways.vault.archive import Packer, unpacked
-from holdfast.gateways.vault.responses import NO_CONTENT, VaultResponse
+from holdfast.gateways.vault.responses import NO_CONTENT, VaultResponse, build_response
 from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
 
-SNAPSHOT_PATHS = frozenset((SNAPSHOT_PATH, FORCE_PATH))
+SNAPSHOT_PATHS = frozenset((SNAPSHOT_PATH, FORCE_PATH, LOAD_PATH))
 SNAPSHOT_ENTRY = Entry(name="Vault/snapshot", stream_s=STREAM_S_MAX)
 
 _HEADERS = [
@@ -32,6 +32,10 @@ async def serve_snapshot(
     streams: SnapshotStreams, method: str, path: str, receive: Receive, send: Send, call: Call
 ) -> VaultResponse | None:
     """Return the response, or None if it was already streamed. Raises DownloadAborted if the download is incomplete."""
+    if method in ("POST", "PUT") and path == LOAD_PATH:
+        request = request_of(call, Operation.UPDATE, path)
+        snapshot_id = await streams.load(request, unpacked(_parts(receive)))
+        return build_response(Response(data={"snapshot_id": snapshot_id}), request.operation, path, request.id)
     if method in ("POST", "PUT"):
         await streams.restore(
             request_of(call, Operation.UPDATE, path), unpacked(_parts(receive)), force=path == FORCE_PATH

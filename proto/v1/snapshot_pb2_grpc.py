@@ -51,6 +51,11 @@ class SnapshotServiceStub(object):
                 request_serializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.RestoreSnapshotRequest.SerializeToString,
                 response_deserializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.RestoreSnapshotResponse.FromString,
                 _registered_method=True)
+        self.LoadSnapshot = channel.stream_unary(
+                '/holdfast.v1.SnapshotService/LoadSnapshot',
+                request_serializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.LoadSnapshotRequest.SerializeToString,
+                response_deserializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.LoadSnapshotResponse.FromString,
+                _registered_method=True)
         self.ListSnapshots = channel.unary_unary(
                 '/holdfast.v1.SnapshotService/ListSnapshots',
                 request_serializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.ListSnapshotsRequest.SerializeToString,
@@ -78,6 +83,14 @@ class SnapshotServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def LoadSnapshot(self, request_iterator, context):
+        """Stores a snapshot on the node for an hour, without restoring it, so that sys/kv/restore can read secrets from it.
+        The messages have the file's chunks in order.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListSnapshots(self, request, context):
         """Lists the leader's scheduled snapshots, newest first.
         """
@@ -97,6 +110,11 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
                     servicer.RestoreSnapshot,
                     request_deserializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.RestoreSnapshotRequest.FromString,
                     response_serializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.RestoreSnapshotResponse.SerializeToString,
+            ),
+            'LoadSnapshot': grpc.stream_unary_rpc_method_handler(
+                    servicer.LoadSnapshot,
+                    request_deserializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.LoadSnapshotRequest.FromString,
+                    response_serializer=holdfast_dot_proto_dot_v1_dot_snapshot__pb2.LoadSnapshotResponse.SerializeToString,
             ),
             'ListSnapshots': grpc.unary_unary_rpc_method_handler(
                     servicer.ListSnapshots,
@@ -160,6 +178,33 @@ class SnapshotService(object):
             '/holdfast.v1.SnapshotService/RestoreSnapshot',
             holdfast_dot_proto_dot_v1_dot_snapshot__pb2.RestoreSnapshotRequest.SerializeToString,
             holdfast_dot_proto_dot_v1_dot_snapshot__pb2.RestoreSnapshotResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LoadSnapshot(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_unary(
+            request_iterator,
+            target,
+            '/holdfast.v1.SnapshotService/LoadSnapshot',
+            holdfast_dot_proto_dot_v1_dot_snapshot__pb2.LoadSnapshotRequest.SerializeToString,
+            holdfast_dot_proto_dot_v1_dot_snapshot__pb2.LoadSnapshotResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -41,6 +41,10 @@ class SnapshotServiceStub:
     """Replaces the state of the whole cluster with a snapshot. The first message has the options, and the others have the
     file's chunks in order.
     """
+    LoadSnapshot: _grpc.StreamUnaryMultiCallable[_snapshot_pb2.LoadSnapshotRequest, _snapshot_pb2.LoadSnapshotResponse]
+    """Stores a snapshot on the node for an hour, without restoring it, so that sys/kv/restore can read secrets from it.
+    The messages have the file's chunks in order.
+    """
     ListSnapshots: _grpc.UnaryUnaryMultiCallable[_snapshot_pb2.ListSnapshotsRequest, _snapshot_pb2.ListSnapshotsResponse]
     """Lists the leader's scheduled snapshots, newest first."""
 
@@ -56,6 +60,10 @@ class SnapshotServiceAsyncStub(SnapshotServiceStub):
     RestoreSnapshot: _aio.StreamUnaryMultiCallable[_snapshot_pb2.RestoreSnapshotRequest, _snapshot_pb2.RestoreSnapshotResponse]  # type: ignore[assignment]
     """Replaces the state of the whole cluster with a snapshot. The first message has the options, and the others have the
     file's chunks in order.
+    """
+    LoadSnapshot: _aio.StreamUnaryMultiCallable[_snapshot_pb2.LoadSnapshotRequest, _snapshot_pb2.LoadSnapshotResponse]  # type: ignore[assignment]
+    """Stores a snapshot on the node for an hour, without restoring it, so that sys/kv/restore can read secrets from it.
+    The messages have the file's chunks in order.
     """
     ListSnapshots: _aio.UnaryUnaryMultiCallable[_snapshot_pb2.ListSnapshotsRequest, _snapshot_pb2.ListSnapshotsResponse]  # type: ignore[assignment]
     """Lists the leader's scheduled snapshots, newest first."""
@@ -81,6 +89,16 @@ class SnapshotServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_snapshot_pb2.RestoreSnapshotResponse, _abc.Awaitable[_snapshot_pb2.RestoreSnapshotResponse]]:
         """Replaces the state of the whole cluster with a snapshot. The first message has the options, and the others have the
         file's chunks in order.
+        """
+
+    @_abc_1.abstractmethod
+    def LoadSnapshot(
+        self,
+        request_iterator: _MaybeAsyncIterator[_snapshot_pb2.LoadSnapshotRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_snapshot_pb2.LoadSnapshotResponse, _abc.Awaitable[_snapshot_pb2.LoadSnapshotResponse]]:
+        """Stores a snapshot on the node for an hour, without restoring it, so that sys/kv/restore can read secrets from it.
+        The messages have the file's chunks in order.
         """
 
     @_abc_1.abstractmethod

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, ReplicationState, encode
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, Mode, ReplicationState, encode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.mounts.scope import ROOT
@@ -98,6 +98,24 @@ class PathFilters:
             for secondary in replication_state.secondaries
             if extent_of(secondary.mode, secondary.filter).has(prefix)
         ]
+
+    def check_transfer(self, source: str, destination: str) -> None:
+        """Raise FailedPrecondition if copying data from one mount to another could send it past a filter.
+
+        source, destination: the storage prefixes of the mounts.
+        """
+        state_tracker, barrier = self._replication.state_tracker, self._barrier()
+        if state_tracker.secondary:  # it does not enforce the filters, and commits local data separately
+            raise FailedPrecondition(
+                "a secondary cannot copy or move secrets between mounts: send the request to the primary"
+            )
+        for paths_filter in state_tracker.filters.values():
+            extent = extent_of(Mode.PERFORMANCE, paths_filter)
+            if extent.has(barrier.physical(destination)) and not extent.has(barrier.physical(source)):
+                raise FailedPrecondition(
+                    "a replication filter withholds the source mount from a secondary that receives the destination"
+                    " mount: choose another destination, or change the filter"
+                )
 
     async def step(self) -> float:
         """Update the paths filters after mounts or namespaces changed other than by a write, such as by a restore.

@@ -96,13 +96,19 @@ class S3Target:
 
     def _hash(self, key: str) -> bytes:
         digest = hashlib.sha256()
+        self._read(key, digest.update)
+        return digest.digest()
+
+    def download(self, name: str, write: Callable[[bytes], None]) -> None:
+        self._translated("download", lambda: self._read(self._prefix + name, write))
+
+    def _read(self, key: str, write: Callable[[bytes], None]) -> None:
         body = self._client.get_object(Bucket=self._bucket, Key=key)["Body"]
         try:
             while data := body.read(READ_BYTES):
-                digest.update(data)
+                write(data)
         finally:
             body.close()
-        return digest.digest()
 
     def remove(self, name: str) -> None:
         self._translated("remove", lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))

@@ -100,6 +100,10 @@ class SnapshotSchedule:
         cluster_id = self._seal.status().cluster_id
         return await self._work(lambda: self._target.stored(cluster_id))
 
+    async def download(self, name: str, write: Callable[[bytes], None]) -> None:
+        """Pass the content of a stored snapshot to `write` in parts, in a thread. Raises Unavailable."""
+        await asyncio.to_thread(self._target.download, name, write)  # the worker must stay free for `stored`
+
     async def _work(self, job: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._worker, job)
 

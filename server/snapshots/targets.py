@@ -11,7 +11,7 @@ import hashlib
 import os
 import re
 import shutil
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -52,6 +52,10 @@ class Target(Protocol):
 
     def store(self, file: Path, name: str, sha256: bytes) -> None:
         """Store a file, then read it back and verify its SHA-256."""
+        ...
+
+    def download(self, name: str, write: Callable[[bytes], None]) -> None:
+        """Pass the content of a snapshot that `stored` has returned to `write`, in parts."""
         ...
 
     def remove(self, name: str) -> None:
@@ -134,6 +138,14 @@ class FolderTarget:
             finally:
                 temporary.unlink(missing_ok=True)
             sync_folder(self._folder)
+        except OSError as error:
+            raise self._failed(error) from error
+
+    def download(self, name: str, write: Callable[[bytes], None]) -> None:
+        try:
+            with (self._folder / name).open("rb") as file:
+                while data := file.read(READ_BYTES):
+                    write(data)
         except OSError as error:
             raise self._failed(error) from error
 

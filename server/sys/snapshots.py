@@ -72,6 +72,16 @@ class SnapshotPaths:
                 ),
             ),
             sys_mount(
+                "storage/raft/snapshot-load",
+                "Uploads a snapshot for sys/kv/restore.",
+                PathSpec(
+                    "",
+                    {update: act(self._load, "Upload a snapshot as a stream.", on_leader=False)},
+                    "Stores a snapshot for an hour, without restoring it. sys/kv/restore can read secrets from it.",
+                    sudo=True,
+                ),
+            ),
+            sys_mount(
                 "storage/raft/snapshot-auto",
                 "Scheduled snapshots, which the leader saves.",
                 PathSpec(
@@ -96,6 +106,10 @@ class SnapshotPaths:
     async def _save(self, ctx: ActionContext) -> Response:
         del ctx
         raise Unimplemented("a snapshot is a stream: save it with `holdfast operator raft snapshot save FILE`")
+
+    async def _load(self, ctx: ActionContext) -> Response:
+        del ctx
+        raise Unimplemented("a snapshot is a stream: upload it with `holdfast kv restore -snapshot=FILE`")
 
     async def _restore(self, ctx: ActionContext, *, force: bool = False) -> Response:
         sha256 = bytes.fromhex(ctx.data["sha256"])

@@ -17,6 +17,7 @@ from typing import Any
 
 from support.core_node import CoreNode
 from support.examples import examples
+from support.kv_rig import SavedSnapshots
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime
@@ -32,6 +33,7 @@ from holdfast.core.plugin import Base64, Field, Operation, OperationSpec, PathSp
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.fields import Object, Text
 from holdfast.engines.database import DatabaseEngine
+from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.totp import TotpEngine
 from holdfast.engines.transit import TransitEngine
@@ -92,7 +94,12 @@ async def product(recorder: Recorder) -> CoreNode:
     node = await CoreNode(
         engines=[LeaseEngine(), TransitEngine(), TotpEngine(), SshEngine(), DatabaseEngine()],
         audit=AuditBroker([recorder]),
-        system=[*audit_mounts(devices), *catalog_mounts(load(())), *join_mounts(place)],
+        system=[
+            *audit_mounts(devices),
+            *catalog_mounts(load(())),
+            *join_mounts(place),
+            *kv_mounts(SavedSnapshots(), lambda *_: None),
+        ],
     ).bootstrap()
     await node.ask("update", "sys/namespaces/team")
     for namespace in NAMESPACES:

@@ -28,6 +28,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import KvEngine
+from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.common.health import HealthReport, state_of
 from holdfast.gateways.common.interceptor import Interceptor
@@ -47,6 +48,7 @@ from holdfast.server.config import SealSettings
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
 from holdfast.server.member_status import MemberStatus, MemberStatuses
 from holdfast.server.sealing import Sealing
+from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
 from holdfast.server.sys.metrics import ObservingPaths
@@ -212,6 +214,7 @@ class FrontEndNode:
             *RaftPaths(consensus, nobody, admitted=self.admit, runtime=runtime).mounts(),
             *LeadershipPaths(consensus, folder=Path(), runtime=runtime, query_member=self._statuses.query).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
+            *kv_mounts(LoadedSnapshots(self.seal, nobody, None, runtime), lambda *_: None),
             *ObservingPaths(
                 mock.Mock(node_id="node"),
                 self.metrics,

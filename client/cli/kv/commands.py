@@ -33,6 +33,14 @@ def kv() -> None:
 
 
 kv.add_command(metadata)
+kv.add_later(
+    {
+        "search": "holdfast.client.cli.kv.search:search",
+        "copy": "holdfast.client.cli.kv.transfer:copy",
+        "move": "holdfast.client.cli.kv.transfer:move",
+        "restore": "holdfast.client.cli.kv.restore:restore",
+    }
+)
 
 
 class Versions(click.ParamType[list[int]]):

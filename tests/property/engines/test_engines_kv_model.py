@@ -264,7 +264,10 @@ class KvMachine(RuleBasedStateMachine):
     def nothing_is_left_behind_in_storage(self) -> None:
         bodies = sum(not version[2] for model in self.secrets.values() for version in model.versions.values())
         bootstrap = 5  # mounts, salt, token, accessor, audit key
-        assert len(self.node.consensus.records) == bootstrap + len(self.secrets) + bodies
+        mount = self.ask("read", "sys/mounts/secret")["uuid"]
+        erasure_log = self.node.barrier.physical(f"shared/mount/{mount}/retained/erased")
+        records = [key for key in self.node.consensus.records if not key.startswith(erasure_log)]
+        assert len(records) == bootstrap + len(self.secrets) + bodies
 
 
 KvMachine.TestCase.settings = settings(

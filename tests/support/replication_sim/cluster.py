@@ -45,7 +45,16 @@ T = TypeVar("T")
 TIMEOUT_S = 2.0
 _UNIX_TIME_S = 1_800_000_000.0
 
-_UNUSED_JOBS = ("certificate files", "standstill", "disk", "certificates", "versions", "feature level", "API address")
+_UNUSED_JOBS = (
+    "certificate files",
+    "standstill",
+    "disk",
+    "certificates",
+    "versions",
+    "feature level",
+    "API address",
+    "loaded snapshots",
+)
 _SLOW_JOBS = ("housekeeping", "deferred writes", "leases")
 
 

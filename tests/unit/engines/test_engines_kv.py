@@ -11,6 +11,9 @@ from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, Unimpleme
 
 DAY_S = 86_400
 
+ERASURE_LOG = 1
+"""The record in which a mount notes that values of one secret were destroyed or purged."""
+
 
 async def put(node: CoreNode, path: str, data: dict[str, Any], **options: Any) -> Any:
     body: dict[str, Any] = {"data": data}
@@ -187,7 +190,7 @@ async def test_destroyed_data_is_gone_from_storage_and_does_not_come_back() -> N
     await put(node, "x", {"n": 2})
     records = len(node.consensus.records)
     await node.ask("update", "secret/destroy/x", {"versions": [1, 7]})
-    assert len(node.consensus.records) == records - 1
+    assert len(node.consensus.records) == records - 1 + ERASURE_LOG
     gone = await get(node, "x", 1)
     assert gone["data"] is None
     assert gone["metadata"]["destroyed"] is True
@@ -315,7 +318,7 @@ async def test_deleting_metadata_removes_the_secret_whole_and_a_new_one_begins_a
         await put(node, "x", {"n": n})
     await node.ask("update", "secret/destroy/x", {"versions": [1]})
     assert await node.ask("delete", "secret/metadata/x") is None
-    assert len(node.consensus.records) == before
+    assert len(node.consensus.records) == before + ERASURE_LOG
     assert await node.ask("delete", "secret/metadata/x") is None
     with pytest.raises(NotFound):
         await node.ask("read", "secret/metadata/x")

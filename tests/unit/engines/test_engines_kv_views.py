@@ -188,7 +188,7 @@ async def test_periodic_work_removes_what_can_be_recovered_no_more() -> None:
     assert len(node.consensus.records) == records + 3
     node.time += DAY_S
     await purge(node)
-    assert len(node.consensus.records) == records
+    assert len(node.consensus.records) == records + 1, "only the log of erasures remains"
 
 
 async def test_purge_protection_lets_nothing_be_removed_early_and_stays() -> None:

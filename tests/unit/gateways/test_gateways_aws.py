@@ -339,4 +339,6 @@ async def test_the_day_of_the_last_access_costs_one_write_a_day_and_no_read() ->
     assert await day() == node.time // 86_400 * 86_400
     records = len(node.consensus.records)
     await ask(secrets.delete, SecretId="app", ForceDeleteWithoutRecovery=True)
-    assert len(node.consensus.records) == records - 3, "the secret, its version and the day"
+    assert len(node.consensus.records) == records - 3 + 1, (
+        "the secret, its version and the day go; the erasure is logged"
+    )

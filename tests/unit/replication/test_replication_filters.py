@@ -14,6 +14,8 @@ from support.two_clusters import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import mount_table
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from holdfast.server.replication.filter_rules import load_layout
 from holdfast.storage.keys import successor
@@ -84,6 +86,20 @@ async def test_a_filter_sends_what_it_says_with_everything_in_a_namespace() -> N
             assert await filters.describe("rome") == {"mode": "allow" if allow else "deny", "paths": shown}
         with pytest.raises(InvalidArgument, match="as they are listed"):
             await filters.set("rome", ["a/typo"])
+
+
+@virtual
+async def test_secrets_cannot_be_transferred_out_of_a_filtered_mount() -> None:
+    async with sites() as both:
+        table = await mount_table(Transaction(both.london.consensus, both.london.open_barrier()), ROOT)
+        denied, sent = (table.mounts[path].records(ROOT) for path in ("kv/", "x-kv/"))
+        both.london.filters.check_transfer(denied, sent)
+        await both.set_filter("kv")
+        both.london.filters.check_transfer(sent, denied)
+        with pytest.raises(FailedPrecondition, match="replication filter"):
+            both.london.filters.check_transfer(denied, sent)
+        with pytest.raises(FailedPrecondition, match="to the primary"):
+            both.rome.filters.check_transfer(sent, denied)
 
 
 @virtual

@@ -1,0 +1,54 @@
+"""Runs the paged `sys/kv` requests of `holdfast kv copy`, `move` and `restore`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.client.cli.app import App
+from holdfast.client.cli.output import plain
+from holdfast.proto.errors import Conflict
+
+if TYPE_CHECKING:
+    from holdfast.client.sync import Client
+
+preview_option = click.option(
+    "--preview", "--dry-run", "preview", is_flag=True, help="Show what would be done, without changing anything."
+)
+
+
+def pages(client: Client, path: str, parameters: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Send a request until its response has no `next`, and yield the data of each response.
+
+    A page is one transaction. If it keeps conflicting with other writes, each further page has one secret.
+    """
+    request = dict(parameters)
+    while True:
+        try:
+            page = client.logical.write(path, request).data or {}
+        except Conflict:
+            if request.get("limit") == 1:
+                raise
+            request["limit"] = 1
+            continue
+        yield page
+        if not page["next"]:
+            return
+        request["after"] = page["next"]
+
+
+def full_path(mount: str, path: str) -> str:
+    """Return a path with the value of -mount in front. A trailing slash, which marks a folder, is kept."""
+    return f"{mount.strip('/')}/{path.lstrip('/')}".lstrip("/")
+
+
+def print_line(app: App, text: str) -> None:
+    """Print a line of progress that contains stored names, unless the format is JSON or YAML."""
+    app.print_message(plain(text))
+
+
+def count_secrets(count: int) -> str:
+    """Format a number of secrets, such as "1 secret"."""
+    return f"{count} secret{'' if count == 1 else 's'}"

@@ -1,0 +1,95 @@
+"""`holdfast kv copy` and `holdfast kv move`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
+from holdfast.client.cli.completion import completers
+from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option, print_line
+from holdfast.proto.errors import FailedPrecondition, NotFound
+
+_source = click.argument("source", shell_complete=completers.kv_paths)
+_destination = click.argument("destination", shell_complete=completers.kv_paths)
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@_source
+@_destination
+@preview_option
+@mount_option
+@pass_app
+def copy(app: App, source: str, destination: str, preview: bool, mount: str) -> None:  # noqa: FBT001
+    """Copy a secret or a folder, with its history.
+
+    A SOURCE that ends in / is a folder. An existing secret is never overwritten. The copy keeps the versions, settings,
+    custom metadata and resource policy, but is not rotated. To resume an interrupted copy, run the command again.
+
+    \b
+    Examples:
+      holdfast kv copy secret/myapp/db secret/myapp/db-staging
+      holdfast kv copy -preview secret/myapp/ other/myapp/
+    """
+    _transfer(app, "copy", full_path(mount, source), full_path(mount, destination), preview=preview)
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@_source
+@_destination
+@preview_option
+@mount_option
+@pass_app
+def move(app: App, source: str, destination: str, preview: bool, mount: str) -> None:  # noqa: FBT001
+    """Move or rename a secret or a folder, with its history.
+
+    A SOURCE that ends in / is a folder. An existing secret is never overwritten. Each secret moves atomically, with its
+    versions, settings, custom metadata, resource policy and rotation. To resume an interrupted move, run the command
+    again. Policies are not changed.
+
+    \b
+    Examples:
+      holdfast kv move secret/myapp/db secret/myapp/postgres
+      holdfast kv move -preview secret/myapp/ other/myapp/
+    """
+    _transfer(app, "move", full_path(mount, source), full_path(mount, destination), preview=preview)
+
+
+def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bool) -> None:
+    if source.endswith("/"):
+        destination = destination.removesuffix("/") + "/"
+    results: list[dict[str, Any]] = []
+    with app.client() as client:
+        try:
+            for page in pages(
+                client, f"sys/kv/{verb}", {"source": source, "destination": destination, "preview": preview}
+            ):
+                results += page["results"]
+                for result in page["results"]:
+                    _print_result(app, result)
+        except NotFound as missing:
+            if "no secret is stored" not in missing.message:
+                raise
+            raise NotFound(f"{missing.message}: {source}. To {verb} a folder, end its path in /.") from None
+    if not results:
+        raise NotFound(f"no secrets exist below {source}.")
+    done = count_secrets(sum(result["status"] in ("moved", "copied") for result in results))
+    summary = (
+        f"Would {verb} {done}. Nothing was changed."
+        if preview
+        else f"{'Moved' if verb == 'move' else 'Copied'} {done}."
+    )
+    app.show({"data": {"preview": preview, "results": results}}, lambda: summary)
+    if failed := sum(result["status"] == "failed" for result in results):
+        raise FailedPrecondition(
+            f"{failed} of {len(results)} paths {'would fail' if preview else 'failed'}. Correct the causes, and run the"
+            " same command again."
+        )
+
+
+def _print_result(app: App, result: dict[str, Any]) -> None:
+    suffix = {"failed": f"  FAILED: {result.get('error')}", "unchanged": "  (already copied)"}.get(result["status"], "")
+    print_line(app, f"{result['source']} -> {result['destination']}{suffix}")
+    for note in result.get("notes", ()):
+        print_line(app, f"  Note: {note}")

@@ -1,0 +1,105 @@
+"""Authorizes and audits the requests that a delegating handler makes for its caller. See `plugin/delegation.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any
+
+import msgspec
+
+from holdfast.core.audit import AuditTrail
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import MountTable, mark_used, mount_table
+from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.delegation import AuthorizedRequest, Discard
+from holdfast.core.policy.guard import NeedsAuthorization
+from holdfast.core.request import Operation
+from holdfast.proto.errors import HoldfastError, InvalidArgument, PermissionDenied
+from holdfast.storage.transaction import Transaction
+
+
+class CallerDelegate:
+    """Implements `Delegate` for one evaluation of a request.
+
+    admit: routes and authorizes a request of the same caller. Raises NeedsAuthorization if it needs MFA or an approval.
+    """
+
+    def __init__(self, call: Call, txn: Transaction, admit: Callable[[Call, Transaction], Awaitable[Admitted]]) -> None:
+        self._call = call
+        self._txn = txn
+        self._admit = admit
+        self.requests = 0
+        self._last: tuple[Operation, str, AuditTrail] | None = None
+        call.trail.delegated = {}  # those of an earlier evaluation were not committed
+        self._audited = call.trail.delegated
+
+    @property
+    def written_bytes(self) -> int:
+        return self._txn.written_bytes
+
+    async def mounts(self) -> MountTable:
+        return await mount_table(self._txn, self._call.namespace_path.scope)
+
+    def view(self, prefix: str) -> StorageView:
+        return self._txn.view(prefix)
+
+    async def authorize(
+        self, operation: Operation, path: str, data: Mapping[str, Any] | None = None
+    ) -> AuthorizedRequest:
+        parent, scope = self._call, self._call.namespace_path.scope
+        request = msgspec.structs.replace(
+            parent.request,
+            operation=operation,
+            namespace=scope.path.removesuffix("/"),
+            path=path,
+            data=dict(data or {}),
+            needs="",
+            wrap_ttl_s=0,
+            as_stored=False,
+            lenient=False,
+            ignore_unknown=False,
+        )
+        call = Call(request, parent.deadline, parent.trail.another(request))
+        self.requests += 1
+        self._last = operation, path, call.trail
+        try:
+            admitted = await self._admit(call, self._txn)
+        except NeedsAuthorization:
+            raise PermissionDenied(
+                "permission denied: the rule requires MFA or an approval, which only a direct request can provide"
+            ) from None
+        if call.namespace_path.scope != scope:
+            raise InvalidArgument("the path is in another namespace: send the request to that namespace", field="path")
+        route = admitted.route
+        if operation.writes and route.mount is not None and route.mount.unused:
+            await mark_used(self._txn, ROOT, route.mount_path)
+        self._audited.setdefault((operation, path, ""), (call.trail, None))
+        return AuthorizedRequest(route.spec.handler, admitted.context, view_of(self._txn, route))
+
+    @contextmanager
+    def attempt(self) -> Iterator[Discard]:
+        writes, reads, audited = self._txn.savepoint(), self._txn.read_mark(), len(self._audited)
+
+        def undo(error: HoldfastError | None) -> None:
+            self._txn.roll_back(writes)
+            for key in list(self._audited)[audited:]:
+                if self._audited[key][1] is None:  # failures stay in the audit log
+                    del self._audited[key]
+            if error is not None and self._last is not None:
+                operation, path, trail = self._last
+                self._audited.setdefault((operation, path, error.reason), (trail, error))
+            self._last = None
+
+        def discard(error: HoldfastError | None = None) -> None:
+            undo(error)
+            self._txn.forget_reads(reads)
+
+        self._last = None
+        try:
+            yield discard
+        except HoldfastError as error:
+            undo(error)  # the reads are kept, so that an error from a torn read leads to another evaluation
+            raise

@@ -1,0 +1,76 @@
+"""A bounded log of the values that were destroyed or purged, so that a restore from a snapshot does not revive them.
+
+retained/erased/<hash>   a `_Bucket`: the latest erasures of the paths whose hash begins with this byte
+
+A secret's metadata cannot hold this: it forgets a destroyed version when that is pruned, and goes with a purge. The
+folder `retained` also outlives the mount. The buckets keep concurrent purges from conflicting. An answer is never a
+false "no": when a bucket has dropped an entry, all of its paths count as erased at that entry's time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from datetime import datetime
+
+import msgspec
+
+from holdfast.core.mounts.scope import RETAINED
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.records import find, save
+
+ENTRIES_MAX = 32
+"""The number of paths in one bucket. The 256 buckets remember about 8,000 paths."""
+
+
+class _Erasure(msgspec.Struct, frozen=True, array_like=True):
+    """A path's erasures. time: when the latest happened. written: when the newest erased value had been written."""
+
+    time: datetime
+    written: datetime
+
+
+class _Bucket(msgspec.Struct, frozen=True, kw_only=True):
+    """erasures: by the hash of the path, oldest first. forgotten: the time of the latest erasure that was dropped."""
+
+    format: int = 1
+    erasures: dict[str, _Erasure] = {}
+    forgotten: datetime | None = None
+
+
+async def record_erasure(view: StorageView, path: str, written: datetime, now: datetime) -> None:
+    """Record that values of a secret were permanently removed. written: when the newest of them had been written."""
+    key, name = _locate(path)
+    bucket = await find(view, key, _Bucket) or _Bucket()
+    erasures, forgotten = dict(bucket.erasures), bucket.forgotten
+    earlier = erasures.pop(name, _Erasure(now, written))
+    erasures[name] = _Erasure(max(now, earlier.time), max(written, earlier.written))
+    if len(erasures) > ENTRIES_MAX:
+        dropped = erasures.pop(next(iter(erasures))).time
+        forgotten = max(dropped, forgotten or dropped)
+    save(view, key, _Bucket(erasures=erasures, forgotten=forgotten))
+
+
+async def may_be_erased(
+    views: Sequence[StorageView], path: str, *, existed: datetime, written: datetime | None
+) -> bool:
+    """Return whether a value that existed at a given time may have been destroyed or purged since.
+
+    views: the storage of the mounts that have held the secret.
+    written: when the value was written, or None to ask about any value at this path.
+    """
+    key, name = _locate(path)
+    for view in views:
+        bucket = await find(view, key, _Bucket) or _Bucket()
+        if bucket.forgotten is not None and bucket.forgotten >= existed:
+            return True
+        erasure = bucket.erasures.get(name)
+        if erasure is not None and (erasure.time >= existed if written is None else erasure.written >= written):
+            return True
+    return False
+
+
+def _locate(path: str) -> tuple[str, str]:
+    """Return the storage key of a path's bucket, and the path's name in it."""
+    digest = hashlib.sha256(path.encode()).hexdigest()
+    return f"{RETAINED}/erased/{digest[:2]}", digest[2:10]

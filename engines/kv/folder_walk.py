@@ -1,0 +1,68 @@
+"""Resumable walks through the part of a folder tree that the caller may list, and their cursors.
+
+A walk never enters a folder that the caller may not list. Every name that it yields is therefore one that the caller
+could find with LIST requests, and is safe to return as a cursor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from typing import NamedTuple
+
+from holdfast.core.plugin import StorageView, Text
+from holdfast.core.plugin.names import scan
+from holdfast.proto.errors import InvalidArgument
+
+AFTER = Text("The value of `next` in the previous response.", bytes_max=2048)
+
+
+class Cursor(NamedTuple):
+    """A position in a sequence of walks. stage: the index of the walk. name: its last name, or "" at its start."""
+
+    stage: int = 0
+    name: str = ""
+
+    @classmethod
+    def parse(cls, text: str, stages: int) -> Cursor:
+        """Parse a request's `after`. Raise InvalidArgument unless it is a position in one of `stages` walks."""
+        stage, separator, name = (text or "0:").partition(":")
+        if not separator or stage not in map(str, range(stages)):
+            raise InvalidArgument("after must be the value of next in the previous response", field="after")
+        return cls(int(stage), name)
+
+    def __str__(self) -> str:
+        return f"{self.stage}:{self.name}"
+
+    def __repr__(self) -> str:
+        return "<Cursor>"
+
+
+async def walk_folder(
+    view: StorageView, folder: str, after: str, may_list: Callable[[str], Awaitable[bool]]
+) -> AsyncGenerator[str, None]:
+    """Yield, in storage order, the secrets at any depth below a folder and the subfolders that cannot be listed.
+
+    folder: relative to the mount; "" or ending in "/". Names are relative to it, and a subfolder's name ends in "/".
+    after: the last name that an earlier walk yielded, or "". It need not exist any more.
+    may_list: returns whether the caller may list a subfolder.
+    """
+
+    async def enter(subfolder: str, after: str) -> AsyncGenerator[str, None]:
+        if subfolder and not await may_list(subfolder):
+            yield subfolder
+            return
+        stored = f"meta/{folder}{subfolder}".removesuffix("/")
+        head, slash, rest = after.partition("/")
+        # A secret "a" and a folder "a/" share one position in storage order, and the secret comes first.
+        if head and (rest or not slash) and await view.list(f"{stored}/{head}", limit=1):
+            async for path in enter(f"{subfolder}{head}/", rest):
+                yield path
+        async for name in scan(view, stored, head):
+            if name.endswith("/"):
+                async for path in enter(subfolder + name, ""):
+                    yield path
+            else:
+                yield subfolder + name
+
+    async for path in enter("", after):
+        yield path

@@ -1,0 +1,129 @@
+"""An in-memory node with `sys/kv`, whose snapshots are real files that are read as a node reads them."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Self
+
+from support.core_node import CoreNode, Recording
+from support.snapshot_files import file_of, metadata_of
+
+from holdfast.cluster.snapshot.restore import Head
+from holdfast.core.audit import AuditBroker
+from holdfast.engines.kv.sys_paths import kv_mounts
+from holdfast.engines.transit import TransitEngine
+from holdfast.server.snapshots.indexed_file import IndexedFile
+from holdfast.server.snapshots.loaded import LoadedFile, OpenSnapshot
+from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel, with_level
+from holdfast.storage.keyring import Keyring
+
+ALL = '"create", "read", "update", "patch", "delete", "list"'
+
+
+def rule(path: str, capabilities: str = ALL, more: str = "") -> str:
+    """Return one rule of a policy."""
+    return f'path "{path}" {{ capabilities = [{capabilities}]\n{more} }}\n'
+
+
+class SavedSnapshots:
+    """Implements `Snapshots`. loading: how many further calls of `open` find their snapshot still loading."""
+
+    def __init__(self) -> None:
+        self.saved: dict[str, tuple[datetime, Callable[[], OpenSnapshot]]] = {}
+        self.loading = 0
+
+    async def around(self, at: datetime) -> tuple[str, str]:
+        before = [name for name, (created, _) in self.saved.items() if created <= at]
+        after = [name for name in self.saved if name not in before]
+        return before[-1] if before else "", after[0] if after else ""
+
+    async def open(self, name: str) -> OpenSnapshot | None:
+        self.loading -= 1
+        return None if self.loading >= 0 else self.saved[name][1]()
+
+
+class KvRig:
+    """Has the KV version 2 mounts secret/ and other/, the version 1 mount plain/, and transit/.
+
+    Every request advances the clock by a second.
+    """
+
+    def __init__(self, check_replication: Callable[[str, str], None] = lambda *_: None) -> None:
+        self.snapshots = SavedSnapshots()
+        self.audit = Recording()
+        self.node = CoreNode(
+            engines=[TransitEngine()],
+            audit=AuditBroker([self.audit]),
+            system=kv_mounts(self.snapshots, check_replication),
+        )
+        self._policies = 0
+
+    async def start(self) -> Self:
+        await self.node.bootstrap()
+        await self.write("sys/mounts/other", {"type": "kv"})
+        await self.write("sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
+        await self.write("sys/mounts/transit")
+        return self
+
+    async def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
+        self.node.time += 1
+        return await self.node.ask(operation, path, data, **more)
+
+    async def write(self, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
+        return await self.ask("update", path, data, **more)
+
+    async def put(self, path: str, *values: str, **more: Any) -> None:
+        """Write a version of a secret in a version 2 mount for each value."""
+        mount, _, name = path.partition("/")
+        for value in values:
+            await self.write(f"{mount}/data/{name}", {"data": {"v": value}}, **more)
+
+    async def value(self, path: str, version: int = 0, **more: Any) -> str | None:
+        """Return what `put` wrote, or None if the version is deleted."""
+        mount, _, name = path.partition("/")
+        data = (await self.ask("read", f"{mount}/data/{name}", {"version": version}, **more))["data"]
+        return None if data is None else str(data["v"])
+
+    async def names(self, mount: str) -> list[str]:
+        """Return the sorted paths of all secrets in a version 2 mount."""
+        return sorted((await self.ask("list", f"{mount}/metadata", {"recursive": True, "filtered": True}))["keys"])
+
+    async def token(self, *rules: str, **more: Any) -> str:
+        """Return a token that has only these rules."""
+        self._policies += 1
+        name = f"policy-{self._policies}"
+        await self.write(f"sys/policies/acl/{name}", {"policy": "".join(rules)}, **more)
+        return await self.node.token_by("auth/token/create", {"policies": [name], "no_default_policy": True}, **more)
+
+    async def pages(self, verb: str, data: dict[str, Any], **more: Any) -> list[dict[str, Any]]:
+        """Send a request to sys/kv/<verb> until it is complete, and return the results of all pages."""
+        results, after = [], ""
+        for _ in range(1000):
+            page = await self.write(f"sys/kv/{verb}", {**data, "after": after}, **more)
+            results += page["results"]
+            if not (after := page["next"]):
+                return results
+        raise AssertionError("the pages never end")
+
+    def now(self) -> str:
+        """Return a time after all requests so far and before the next."""
+        return datetime.fromtimestamp(self.node.time + 0.5, UTC).isoformat()
+
+    def snapshot(self, level: FeatureLevel = NEWEST_LEVEL, *, without: bytes = b"") -> str:
+        """Save a scheduled snapshot, and return its name. without: the key of a record to leave out."""
+        self.node.time += 1
+        created = datetime.fromtimestamp(self.node.time, UTC)
+        records = sorted((key, record.value) for key, record in self.node.consensus.records.items() if key != without)
+        with tempfile.NamedTemporaryFile() as file:
+            Path(file.name).write_bytes(file_of(records, per_block=7))
+            head = Head(metadata_of(records, created=created.isoformat()), with_level(b"\x01", level), b"")
+            loaded = LoadedFile(head, IndexedFile(Path(file.name)))
+        keys, name = self.node.barrier.keyring.export_data_keys(), f"snapshot-{len(self.snapshots.saved) + 1}"
+        self.snapshots.saved[name] = (
+            created,
+            lambda: OpenSnapshot(loaded, Keyring.from_data_keys(keys), self.node.runtime),
+        )
+        return name

@@ -1,0 +1,62 @@
+"""The forms of a point in time on the command line."""
+
+import time
+from collections.abc import Iterator
+from datetime import UTC, datetime
+
+import pytest
+
+from holdfast.client.cli.times import parse_time
+from holdfast.client.local_errors import LocalError
+
+NOW = datetime(2026, 3, 22, 15, 5, tzinfo=UTC)
+
+
+@pytest.fixture(autouse=True)
+def in_new_york() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "EST5EDT,M3.2.0,M11.1.0")
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "2026-03-22T13:05:00Z",
+        "2026-03-22t13:05:00.000000000z",
+        "2026-03-22T14:05:00+01:00",
+        "2026-03-22 14:05 +0100",
+        "2026-03-22 13:05 UTC",
+        "2026-03-22 13:05:00 +0000 UTC",
+        "2026-03-22 14:05 Europe/Paris",
+        "2026-03-22 09:05",
+        "09:05",
+        "13:05Z",
+        "18:35 Asia/Kolkata",
+        "2h ago",
+        "1h 60m ago",
+        "-2h",
+        "@1774184700",
+    ],
+)
+def test_the_usual_forms_name_the_same_time(text: str) -> None:
+    assert parse_time(text, NOW, field="-at") == datetime(2026, 3, 22, 13, 5, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        "yesterday",
+        "2h",
+        "2026-03-22 14:05 CST",
+        "14:05 Mars/Olympus",
+        "2025-10-26 02:30 Europe/Paris",
+        "2025-11-02 01:30",
+    ],
+)
+def test_unknown_and_ambiguous_times_are_rejected(text: str) -> None:
+    with pytest.raises(LocalError, match="-at"):
+        parse_time(text, NOW, field="-at")

@@ -1,0 +1,335 @@
+"""`sys/kv/copy` and `sys/kv/move`."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+from support.feature_levels import set_level
+from support.kv_rig import ALL, KvRig, rule
+
+from holdfast.engines.kv import KvEngine
+from holdfast.proto.errors import (
+    AlreadyExists,
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+)
+from holdfast.storage.feature_level import FeatureLevel
+
+CLIENT = "10.0.0.1:4000"
+EVERYTHING = rule("secret/*") + rule("other/*")
+APPROVAL = 'control_group = { factor "ops" { identity { group_names = ["ops"]\n approvals = 1 } } }'
+
+
+async def move(rig: KvRig, source: str, destination: str, verb: str = "move", **more: Any) -> dict[str, Any]:
+    page = await rig.write(f"sys/kv/{verb}", {"source": source, "destination": destination}, **more)
+    return dict(page["results"][0])
+
+
+def denial(action: str) -> dict[str, str]:
+    statement = {"Effect": "Deny", "Principal": "*", "Action": f"secretsmanager:{action}"}
+    return {"policy": json.dumps({"Statement": statement})}
+
+
+@pytest.mark.parametrize(
+    ("mount", "level"), [("secret", FeatureLevel.V0_3), ("secret", min(FeatureLevel)), ("other", FeatureLevel.V0_3)]
+)
+async def test_a_move_keeps_history_attributes_and_restrictions(mount: str, level: FeatureLevel) -> None:
+    rig = await KvRig().start()
+    await set_level(rig.node, level)
+    await rig.write("transit/keys/k")
+    await rig.put("secret/a", "destroyed", "deleted")
+    await rig.write("secret/data/a", {"text": "off", "enabled": False, "content_type": "text/plain", "tags": {"t": ""}})
+    await rig.write(
+        "secret/data/a", {"data": {"v": "now"}, "settings": {"key": "transit/k"}, "stages": ["AWSCURRENT", "blue"]}
+    )
+    await rig.write("secret/destroy/a", {"versions": [1]})
+    await rig.write("secret/delete/a", {"versions": [2]})
+    await rig.write("secret/metadata/a", {"max_versions": 7, "cas_required": True, "description": "d"})
+    await rig.write("secret/resource-policy/a", denial("TagResource"))
+    before = await rig.ask("read", "secret/metadata/a", {"details": True})
+    await move(rig, "secret/a", f"{mount}/b")
+    after = await rig.ask("read", f"{mount}/metadata/b", {"details": True})
+    own_id = {"id", "arn_suffix", "suffix"}
+    assert {k: v for k, v in after.items() if k not in own_id} == {k: v for k, v in before.items() if k not in own_id}
+    assert await rig.value(f"{mount}/b") == "now"
+    assert await rig.ask("read", f"{mount}/resource-policy/b") == denial("TagResource")
+    await rig.write(f"{mount}/undelete/b", {"versions": [2]})
+    assert await rig.value(f"{mount}/b", 2) == "deleted"
+    assert "a" not in await rig.names("secret")
+
+
+@pytest.mark.parametrize("mount", ["secret", "other"])
+async def test_a_moved_secret_keeps_rotating_and_a_copy_does_not(mount: str) -> None:
+    rig = await KvRig().start()
+    await rig.write("secret/data/a", {"data": {"password": "old"}})
+    await rig.write("secret/rotators/default", {"type": "password"})
+    await rig.write("secret/rotation/a", {"after_days": 1, "immediately": False})
+    assert "not rotated" in (await move(rig, "secret/a", f"{mount}/copy", "copy"))["notes"][0]
+    if mount == "other":
+        with pytest.raises(InvalidArgument, match="no rotator"):
+            await move(rig, "secret/a", "other/b")
+        await rig.write("other/rotators/default", {"type": "password"})
+    await move(rig, "secret/a", f"{mount}/b")
+    work = rig.node.periodic_work(KvEngine())
+    for seconds in (2 * 86_400, *[20] * 6):
+        rig.node.time += seconds
+        for _ in range(20):
+            await work.step()
+    assert (await rig.ask("read", f"{mount}/data/b"))["data"]["password"] != "old"
+    assert (await rig.ask("read", f"{mount}/data/copy"))["data"]["password"] == "old"
+    await rig.write(f"{mount}/rotation/b")
+    with pytest.raises(FailedPrecondition, match="being rotated"):
+        await move(rig, f"{mount}/b", f"{mount}/c")
+
+
+async def test_restrictions_of_the_source_mount_go_with_the_secret() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await rig.write("secret/config", {"cas_required": True, "max_versions": 3, "delete_version_after": "1h"})
+    await move(rig, "secret/a", "other/")
+    metadata = await rig.ask("read", "other/metadata/a")
+    assert (metadata["cas_required"], metadata["max_versions"], metadata["delete_version_after"]) == (True, 3, "1h0m0s")
+
+
+async def test_reading_deleting_and_creating_are_the_only_rights_needed() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1", "2")
+    token = await rig.token(
+        rule("secret/data/a", '"read"'), rule("secret/metadata/a", '"read", "delete"'), rule("other/data/b", '"create"')
+    )
+    assert (await move(rig, "secret/a", "other/b", token=token))["status"] == "moved"
+
+
+@pytest.mark.parametrize(
+    "restriction",
+    [
+        rule("secret/data/a", '"deny"'),
+        rule("secret/data/a", more='denied_parameters = { "version" = [] }'),
+        rule("secret/data/a", more='min_wrapping_ttl = "1m"'),
+        rule("secret/data/a", more=APPROVAL),
+        rule("secret/data/a", more='mfa_methods = ["totp"]'),
+        rule("secret/metadata/a", '"read"'),
+        rule("secret/metadata/a", '"delete"'),
+        rule("secret/purge/a", '"deny"'),
+        rule("secret/undelete/a", '"read"'),
+        rule("secret/attributes/a", '"read"'),
+        rule("secret/resource-policy/a", '"deny"'),
+        rule("other/data/b", '"update"'),
+        rule("other/data/b", more=APPROVAL),
+        rule("other/data/b", more='denied_parameters = { "data" = [{ "v" = "1" }] }'),
+        rule("other/metadata/b", more='denied_parameters = { "max_versions" = [] }'),
+        rule("other/resource-policy/b", '"read"'),
+        rule("sys/kv/move", '"deny"'),
+    ],
+)
+async def test_a_move_cannot_get_around_a_policy_rule(restriction: str) -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1", "2", "3")
+    await rig.write("secret/delete/a", {"versions": [1]})
+    await rig.write("secret/attributes/a", {"version": 2, "enabled": False})
+    await rig.write("secret/metadata/a", {"max_versions": 5})
+    await rig.write("secret/resource-policy/a", denial("TagResource"))
+    with pytest.raises(PermissionDenied):
+        await move(rig, "secret/a", "other/b", token=await rig.token(EVERYTHING, restriction))
+    assert (await rig.names("secret"), await rig.names("other")) == (["a"], [])
+    await move(rig, "secret/a", "other/b", token=await rig.token(EVERYTHING))
+
+
+@pytest.mark.parametrize("path", ["secret/a", "secret/data/a", "other/b", "other/data/"])
+async def test_a_move_cannot_get_around_a_network_rule(path: str) -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await rig.write(
+        "sys/network-rules/rule/r", {"path": path, "cidrs": ["192.0.2.0/24"], "mode": "enforced"}, remote_address=CLIENT
+    )
+    with pytest.raises(PermissionDenied, match="network rules"):
+        await move(rig, "secret/a", "other/b", remote_address=CLIENT)
+    await move(rig, "secret/a", "other/b", remote_address="192.0.2.1:4000")
+
+
+@pytest.mark.parametrize("action", ["GetSecretValue", "DescribeSecret", "DeleteSecret"])
+async def test_a_move_cannot_get_around_a_resource_policy(action: str) -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await rig.write("secret/resource-policy/a", denial(action))
+    with pytest.raises(PermissionDenied, match="resource policy"):
+        await move(rig, "secret/a", "secret/b", token=await rig.token(EVERYTHING))
+
+
+async def test_a_move_cannot_get_around_a_recovery_window_or_purge_protection() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await rig.write("secret/config", {"recovery_window": "1h"})
+    token = await rig.token(rule("secret/data/*"), rule("secret/metadata/*"))
+    with pytest.raises(PermissionDenied, match="purge/<path>"):
+        await move(rig, "secret/a", "secret/b", token=token)
+    await rig.write("secret/config", {"purge_protection": True})
+    await move(rig, "secret/a", "secret/b", token=token)
+    with pytest.raises(FailedPrecondition, match="purge protection"):
+        await move(rig, "secret/b", "other/b")
+
+
+async def test_secrets_do_not_leave_a_local_or_filtered_mount() -> None:
+    def reject(_source: str, _destination: str) -> None:
+        raise FailedPrecondition("a replication filter")
+
+    rig = await KvRig(reject).start()
+    await rig.write("sys/mounts/here", {"type": "kv", "local": True})
+    for mount, reason in (("here", "local mount"), ("secret", "replication filter")):
+        await rig.put(f"{mount}/a", "1")
+        with pytest.raises(FailedPrecondition, match=reason):
+            await move(rig, f"{mount}/a", "other/a", "copy")
+        await move(rig, f"{mount}/a", f"{mount}/b")
+
+
+async def test_mounts_that_the_token_cannot_use_look_like_missing_ones() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await rig.write("sys/namespaces/team")
+    await rig.write("sys/mounts/kv", {"type": "kv"}, namespace="team")
+    token, messages = await rig.token(rule("secret/*"), rule("team/*"), rule("transit/*")), set()
+    for destination in ("other/a", "missing/a", "team/kv/a", "transit/keys/a"):
+        with pytest.raises(NotFound) as raised:
+            await move(rig, "secret/a", destination, token=token)
+        messages.add(raised.value.message)
+    assert len(messages) == 1
+    await rig.put("kv/a", "1", namespace="team")
+    await move(rig, "kv/a", "kv/b", token=token, namespace="team")
+    assert await rig.value("kv/b", namespace="team") == "1"
+
+
+@pytest.mark.parametrize("verb", ["move", "copy"])
+async def test_a_folder_reports_failures_and_resumes(verb: str) -> None:
+    rig = await KvRig().start()
+    for name in ("a", "a/b", "c/d/e", "taken", "denied", "closed/x"):
+        await rig.put(f"secret/app/{name}", name)
+    await rig.put("other/new/taken", "first")
+    token = await rig.token(
+        EVERYTHING, rule("secret/data/app/denied", '"deny"'), rule("secret/metadata/app/closed/*", '"read"')
+    )
+    request = {"source": "secret/app/", "destination": "other/new/", "limit": 2}
+    records = dict(rig.node.consensus.records)
+    preview = await rig.pages(verb, {**request, "preview": True}, token=token)
+    assert rig.node.consensus.records == records
+    results = await rig.pages(verb, request, token=token)
+    assert results == preview
+    assert {result["source"]: result["reason"] for result in results if result["status"] == "failed"} == {
+        "secret/app/taken": "ALREADY_EXISTS",
+        "secret/app/denied": "PERMISSION_DENIED",
+        "secret/app/closed/": "PERMISSION_DENIED",
+    }
+    assert await rig.value("other/new/taken") == "first"
+    await rig.ask("delete", "other/metadata/new/taken")
+    again = [result["status"] for result in await rig.pages(verb, request)]
+    assert sorted(again) == (["moved"] * 3 if verb == "move" else ["copied"] * 3 + ["unchanged"] * 3)
+    assert len(await rig.names("other")) == 6
+    assert len(await rig.names("secret")) == (0 if verb == "move" else 6)
+
+
+async def test_a_write_during_a_move_is_not_lost() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    rig.node.before_write(lambda: rig.put("secret/a", "2"))
+    await move(rig, "secret/a", "other/a")
+    assert await rig.value("other/a") == "2"
+    rig.node.before_write(lambda: rig.put("secret/b", "theirs"))
+    with pytest.raises(AlreadyExists):
+        await move(rig, "other/a", "secret/b")
+
+
+async def test_large_secrets_get_pages_of_their_own_and_move_within_a_mount_at_any_size() -> None:
+    rig = await KvRig().start()
+    for name, versions in (("a", 2), ("b", 2), ("c", 3)):
+        await rig.put(f"secret/old/{name}", *["x" * 800_000] * versions)
+    results = await rig.pages("move", {"source": "secret/old/", "destination": "other/"})
+    (failed,) = (result for result in results if result["status"] == "failed")
+    assert "too large" in failed["error"]
+    assert await rig.names("other") == ["a", "b"]
+    await move(rig, "secret/old/c", "secret/c")
+
+
+async def test_a_folder_cannot_be_moved_into_itself() -> None:
+    rig = await KvRig().start()
+    for name in ("a/b/x", "a/b/b/y"):
+        await rig.put(f"secret/{name}", "1")
+    with pytest.raises(InvalidArgument, match="inside the source"):
+        await move(rig, "secret/a/", "secret/a/c/")
+    await rig.pages("move", {"source": "secret/a/b/", "destination": "secret/a/"})
+    assert await rig.names("secret") == ["a/b/b/y", "a/x"]
+
+
+async def test_kv_version_1_secrets_move_to_either_version_but_history_is_never_dropped() -> None:
+    rig = await KvRig().start()
+    await rig.write("plain/a", {"v": "1"})
+    await move(rig, "plain/a", "plain/b")
+    await move(rig, "plain/b", "secret/c")
+    assert await rig.value("secret/c", 1) == "1"
+    with pytest.raises(NotFound):
+        await rig.ask("list", "plain")
+    with pytest.raises(FailedPrecondition, match="version 1"):
+        await move(rig, "secret/c", "plain/a")
+
+
+async def test_a_backup_from_before_a_move_shares_no_data_with_the_moved_secret() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    backup = await rig.ask("read", "secret/backup/a")
+    await move(rig, "secret/a", "secret/b")
+    await rig.write("secret/restore", backup)
+    await rig.ask("delete", "secret/metadata/a")
+    assert await rig.value("secret/b") == "1"
+
+
+async def test_the_audit_log_has_both_paths_and_the_denials_but_no_previewed_writes() -> None:
+    rig = await KvRig().start()
+    for name in ("a", "denied"):
+        await rig.put(f"secret/app/{name}", "hunter2")
+    token = await rig.token(EVERYTHING, rule("other/data/denied", '"deny"'))
+
+    async def audited(**parameters: bool) -> set[tuple[str, str, str]]:
+        rig.audit.entries.clear()
+        await rig.pages("move", {"source": "secret/app/", "destination": "other/", **parameters}, token=token)
+        assert len({entry.request_id for entry in rig.audit.entries}) == 1
+        assert not any(b"hunter2" in entry.encode() for entry in rig.audit.entries)
+        return {(entry.operation, entry.path, entry.error) for entry in rig.audit.entries if entry.type == "response"}
+
+    always = {("update", "sys/kv/move", ""), ("update", "other/data/denied", "PERMISSION_DENIED")}
+    assert await audited(preview=True) == always
+    assert await audited() == always | {
+        ("list", "secret/metadata/app/", ""),
+        ("read", "secret/metadata/app/a", ""),
+        ("read", "secret/data/app/a", ""),
+        ("update", "other/data/a", ""),
+        ("delete", "secret/metadata/app/a", ""),
+    }
+
+
+async def test_a_control_group_on_the_move_itself_runs_it_with_the_requesters_rights() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await rig.write("sys/auth/userpass")
+    await rig.write("sys/policies/acl/mover", {"policy": EVERYTHING + rule("sys/kv/move", ALL, APPROVAL)})
+    await rig.write("sys/policies/acl/approver", {"policy": rule("sys/control-group/*")})
+    logins = {}
+    for name in ("mover", "approver"):
+        await rig.write(f"auth/userpass/users/{name}", {"password": "correct horse", "policies": [name]})
+        logins[name] = await rig.node.auth(f"auth/userpass/login/{name}", {"password": "correct horse"})
+    await rig.write("identity/group", {"name": "ops", "member_entity_ids": [logins["approver"]["entity_id"]]})
+    data = {"source": "secret/a", "destination": "other/a"}
+    held = await rig.node.core.handle(
+        rig.node.request("update", "sys/kv/move", data, token=logins["mover"]["client_token"])
+    )
+    assert held.wrap_info is not None
+    assert await rig.names("other") == []
+    approval = {"accessor": held.wrap_info["accessor"]}
+    await rig.write("sys/control-group/authorize", approval, token=logins["approver"]["client_token"])
+    await rig.write("sys/wrapping/unwrap", token=held.wrap_info["token"])
+    assert await rig.names("other") == ["a"]
+    assert {entry.path for entry in rig.audit.entries} >= {"other/data/a", "secret/metadata/a"}
+    with pytest.raises(Unauthenticated):
+        await rig.write("other/data/a", {"data": {}}, token="")
