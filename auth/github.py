@@ -36,6 +36,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -126,11 +127,13 @@ class GithubMethod:
         """Re-evaluate a login for token renewal, with the current policies of the teams at the last login."""
         config, name = await _SETTINGS.find(view), metadata.get("username", "")
         seen = await load(view, f"seen/{name.lower()}") if name else None
-        if config is None or seen is None or metadata.get("org") != config.organization:
+        teams = imported_groups(metadata) if seen is None else seen.groups
+        if config is None or teams is None or metadata.get("org") != config.organization:
             return None
         if _ACCOUNT_ID in metadata and await view.get(f"ids/{name.lower()}") != metadata[_ACCOUNT_ID].encode():
             return None  # the name, and the teams recorded under it, now belong to another account
-        return await _login_of(view, config, Member(name, seen.groups))
+        login = await _login_of(view, config, Member(name, teams))
+        return msgspec.structs.replace(login, groups=None) if seen is None else login
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:

@@ -113,7 +113,11 @@ class LdapMethod:
         """Re-evaluate a login for token renewal, with the user's current LDAP groups if the server can be searched."""
         name, config = metadata.get("username", ""), await _SETTINGS.find(view)
         groups = await current_groups(ctx, view, name, None if config is None else config.directory, metadata)
-        return None if config is None or groups is None else await _login_of(view, config, name, groups, metadata)
+        if config is None or groups is None:
+            return None
+        login = await _login_of(view, config, name, groups, metadata)
+        are_groups_inferred = await load(view, f"seen/{name}") is None  # see `imported_groups`
+        return msgspec.structs.replace(login, groups=None) if are_groups_inferred else login
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report problems of the stored configuration."""

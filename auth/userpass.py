@@ -1,10 +1,14 @@
 """The `userpass` auth method: users log in with a stored password. The API is Vault's.
 
-users/<name>   the password hash and the token parameters
+users/<name>           the password hash and the token parameters
+bcrypt/<cost>/<name>   empty: the user still has a bcrypt hash that was imported from Vault
 
 A user who is created without a password has the hash `passwords.UNKNOWN` and cannot log in until a password is set.
 An unknown user is rejected after the same work and with the same error as a wrong password. A hash with older
 parameters takes a different time, until the user's next login rehashes the password.
+
+A bcrypt hash is replaced at the user's first login. Until the last one is gone, every rejection computes both an
+Argon2id hash and the most expensive bcrypt hash in use, so its duration does not reveal which users exist.
 """
 
 from __future__ import annotations
@@ -14,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.auth.common import passwords
+from holdfast.auth.common import bcrypt_hashes, passwords
 from holdfast.auth.common.passwords import PasswordHash
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
@@ -65,6 +69,17 @@ _USER_FIELDS: Mapping[str, Field] = {
     ),
 }
 
+_IMPORT_FIELDS: Mapping[str, Field] = {
+    "password_hash": Text(
+        "bcrypt hash of the user's password.",
+        required=True,
+        secret=True,
+        pattern=bcrypt_hashes.PATTERN,
+        rule="a bcrypt hash with a cost of 4 to 14",
+    ),
+    **TOKEN_FIELDS,
+}
+
 _OLDER = {
     "token_policies": "policies",
     "token_ttl": "ttl",
@@ -80,8 +95,11 @@ _WRITE_USER = Effect(
 
 
 class _User(Redacted, frozen=True, kw_only=True):
+    """A user. bcrypt_hash: an imported hash, which applies instead of `password`."""
+
     password: PasswordHash
     params: TokenParams = TokenParams()
+    bcrypt_hash: str = ""
     format: int = _FORMAT
 
 
@@ -110,6 +128,13 @@ class UserpassMethod:
                 "users/{username}/policies",
                 {Operation.UPDATE: OperationSpec(_change_policies, "Change a user's policies.", policies)},
                 "Manage a user's policies.",
+                captures=_USERS.captures,
+                caseless=True,
+            ),
+            PathSpec(
+                "import/users/{username}",
+                {Operation.UPDATE: OperationSpec(_import_user, "Import a user.", _IMPORT_FIELDS, imports=True)},
+                "Import a user with the password hash from a Vault snapshot.",
                 captures=_USERS.captures,
                 caseless=True,
             ),
@@ -143,17 +168,18 @@ def _login_of(user: _User, name: str) -> Login:
 
 class _Users(Records[_User]):
     async def build_record(
-        self,
-        ctx: HandlerContext,
-        view: StorageView,  # noqa: ARG002
-        before: _User | None,
+        self, ctx: HandlerContext, view: StorageView, before: _User | None
     ) -> RecordWithWarnings[_User]:
-        stored = passwords.UNKNOWN if before is None else before.password
+        user = before or _User(password=passwords.UNKNOWN)
         if ctx.data["password"]:
-            stored = await _hashed(ctx)
-        params = (TokenParams() if before is None else before.params).changed(ctx.data, aliases=_OLDER)
-        warnings = _advice(ctx.data["password"]) if stored != passwords.UNKNOWN else (_NO_PASSWORD,)
-        return _User(password=stored, params=params), warnings
+            user = await _with_new_password(ctx, view, user)
+        has_password = user.password != passwords.UNKNOWN or user.bcrypt_hash
+        warnings = _advice(ctx.data["password"]) if has_password else (_NO_PASSWORD,)
+        return msgspec.structs.replace(user, params=user.params.changed(ctx.data, aliases=_OLDER)), warnings
+
+    async def forget(self, ctx: HandlerContext, view: StorageView, record: _User) -> None:
+        if record.bcrypt_hash:
+            view.delete(_bcrypt_index_path(_name(ctx), record))
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: _User) -> dict[str, Any]:  # noqa: ARG002
         return record.params.to_response()
@@ -171,7 +197,7 @@ _name = _USERS.named
 
 async def _change_password(ctx: HandlerContext, view: StorageView) -> Response:
     user = await _USERS.known(ctx, view)
-    _USERS.put(view, _name(ctx), msgspec.structs.replace(user, password=await _hashed(ctx)))
+    _USERS.put(view, _name(ctx), await _with_new_password(ctx, view, user))
     return Response(warnings=_advice(ctx.data["password"]))
 
 
@@ -187,19 +213,50 @@ async def _change_policies(ctx: HandlerContext, view: StorageView) -> Response:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     name, password = _name(ctx), ctx.data["password"]
     user = await _USERS.load(view, name)
-    stored = passwords.UNKNOWN if user is None else user.password
-    right = await ctx.compute(passwords.matches, password, stored)
-    if user is None or not right:
-        raise LoginRejected("the user does not exist" if user is None else "the password is wrong")
-    check_network(ctx, user.params)
-    if not stored.current:
-        _USERS.put(view, name, msgspec.structs.replace(user, password=await _hashed(ctx)))
+    bcrypt_hash = "" if user is None else user.bcrypt_hash
+    if bcrypt_hash:
+        right = await ctx.compute(bcrypt_hashes.matches, password, bcrypt_hash)
+    else:
+        right = await ctx.compute(passwords.matches, password, passwords.UNKNOWN if user is None else user.password)
+    try:
+        if user is None or not right:
+            raise LoginRejected("the user does not exist" if user is None else "the password is wrong")
+        check_network(ctx, user.params)
+    except LoginRejected:
+        if costs := [int(folder.removesuffix("/")) for folder in await view.list("bcrypt")]:
+            await ctx.compute(_pad_rejection, password, bcrypt_hash, max(costs))
+        raise
+    if bcrypt_hash or not user.password.current:
+        _USERS.put(view, name, await _with_new_password(ctx, view, user))
     return _login_of(user, name)
 
 
-async def _hashed(ctx: HandlerContext) -> PasswordHash:
-    password = ctx.data["password"]
-    return await ctx.compute(passwords.make, password, ctx.random_bytes(passwords.SALT_BYTES))
+def _pad_rejection(password: str, checked_bcrypt_hash: str, highest_cost: int) -> None:
+    """Complete the work of a rejected login to one Argon2id verification and one bcrypt verification."""
+    if checked_bcrypt_hash:
+        passwords.matches(password, passwords.UNKNOWN)
+    bcrypt_hashes.pad_to_cost(highest_cost, bcrypt_hashes.cost_of(checked_bcrypt_hash) if checked_bcrypt_hash else 0)
+
+
+async def _with_new_password(ctx: HandlerContext, view: StorageView, user: _User) -> _User:
+    """Return the user with an Argon2id hash of the request's password, which replaces any imported hash."""
+    await _USERS.forget(ctx, view, user)
+    hashed = await ctx.compute(passwords.make, ctx.data["password"], ctx.random_bytes(passwords.SALT_BYTES))
+    return msgspec.structs.replace(user, password=hashed, bcrypt_hash="")
+
+
+async def _import_user(ctx: HandlerContext, view: StorageView) -> Response:
+    name, params = _name(ctx), TokenParams().changed(ctx.data)
+    if (before := await _USERS.load(view, name)) is not None:
+        await _USERS.forget(ctx, view, before)
+    user = _User(password=passwords.UNKNOWN, params=params, bcrypt_hash=ctx.data["password_hash"])
+    _USERS.put(view, name, user)
+    view.put(_bcrypt_index_path(name, user), b"")
+    return Response()
+
+
+def _bcrypt_index_path(name: str, user: _User) -> str:
+    return f"bcrypt/{bcrypt_hashes.cost_of(user.bcrypt_hash)}/{name}"
 
 
 def _advice(password: str) -> tuple[str, ...]:

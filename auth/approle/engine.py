@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from holdfast.auth.approle.imports import import_path
 from holdfast.auth.approle.records import (
     Role,
     SecretId,
@@ -64,6 +65,7 @@ class ApproleMethod:
             ),
             *secret_id_paths(),
             *role_paths(),
+            import_path(),
         )
 
     @property
@@ -112,7 +114,7 @@ async def _load_login_records(ctx: HandlerContext, view: StorageView) -> _LoginR
         raise LoginRejected("no role has this role ID")
     name, role = role_match
     for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
-        its_hash = hashed.secret_id(secret_id)
+        its_hash = hashed.secret_id(role, secret_id)
         if (secret := await secret_id_with(view, role, its_hash)) is not None:
             return _LoginRecords(role, name, its_hash, secret)
     return _LoginRecords(role, name, "", None)

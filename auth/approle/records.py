@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Redacted, StorageView
-from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
+from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import Corruption, NotFound
@@ -33,6 +33,7 @@ class Role(Redacted, frozen=True, kw_only=True):
 
     uuid: links the role to its secret IDs; a role that is re-created under the same name gets a new UUID.
     secret_id_num_uses: the use limit of a new secret ID, or 0 for none.
+    hmac_key: for a role imported from Vault, the key under which Vault hashed its secret IDs.
     """
 
     uuid: str
@@ -42,6 +43,7 @@ class Role(Redacted, frozen=True, kw_only=True):
     secret_id_num_uses: int = 0
     secret_id_ttl: int = 0
     params: TokenParams = TokenParams()
+    hmac_key: str = ""
     format: int = 1
 
 
@@ -80,9 +82,16 @@ class Hashes:
         """Return the storage path that maps a role ID to its role's name."""
         return f"role-id/{self._hash('role-id', role_id)}"
 
-    def secret_id(self, secret_id: str) -> str:
-        """Hash a secret ID."""
+    def secret_id(self, role: Role, secret_id: str) -> str:
+        """Hash a secret ID. An imported role applies Vault's HMAC first, to old and new secret IDs alike."""
+        if role.hmac_key:
+            digest = hmac_sha256(role.hmac_key.encode(), secret_id.encode(errors="surrogatepass"))
+            return self.imported_secret_id(digest.hex())
         return self._hash("secret-id", secret_id)
+
+    def imported_secret_id(self, vault_hmac: str) -> str:
+        """Hash a secret ID of which only Vault's HMAC is known."""
+        return self._hash("imported-secret-id", vault_hmac)
 
     def accessor(self, accessor: str) -> str:
         """Hash an accessor."""

@@ -133,7 +133,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     custom = ctx.data.get("secret_id", "")
     secret = custom or _drawn(ctx)
     hashed = await hashes(view, ctx.random_bytes)
-    if custom and await load_secret_id(view, role, hashed.secret_id(secret)) is not None:
+    if custom and await load_secret_id(view, role, hashed.secret_id(role, secret)) is not None:
         raise AlreadyExists("the role already has this secret ID: destroy it first, or choose a different one")
     record = SecretId(
         accessor=_drawn(ctx),
@@ -145,8 +145,8 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         cidrs=ctx.data["cidr_list"],
         token_cidrs=ctx.data["token_bound_cidrs"],
     )
-    view.put(secret_path(role.uuid, hashed.secret_id(secret)), encode(record))
-    view.put(accessor_path(role.uuid, hashed.accessor(record.accessor)), hashed.secret_id(secret).encode())
+    view.put(secret_path(role.uuid, hashed.secret_id(role, secret)), encode(record))
+    view.put(accessor_path(role.uuid, hashed.accessor(record.accessor)), hashed.secret_id(role, secret).encode())
     warnings: tuple[str, ...] = ()
     if custom and len(custom) < _CUSTOM_CHARS_ADVISED:
         warnings = (_SHORT,)
@@ -222,7 +222,7 @@ async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> t
     """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
     role, hashed = await known_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:
-        digest = hashed.secret_id(ctx.data["secret_id"])
+        digest = hashed.secret_id(role, ctx.data["secret_id"])
     else:
         record = await view.get(accessor_path(role.uuid, hashed.accessor(ctx.data["secret_id_accessor"])))
         digest = "" if record is None else record.decode()

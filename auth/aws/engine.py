@@ -13,7 +13,7 @@ from contextlib import suppress
 
 import msgspec
 
-from holdfast.auth.aws import api, configuration, documents, instances, principals, role_tags, signed_request
+from holdfast.auth.aws import api, configuration, documents, imports, instances, principals, role_tags, signed_request
 from holdfast.auth.aws.configuration import CLIENT, IDENTITY
 from holdfast.auth.aws.role import ROLE, Role, check_role, exact_arns
 from holdfast.auth.common.rejections import LoginRejected, login_path
@@ -29,9 +29,11 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
+    Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
+from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -55,6 +57,12 @@ _LOGIN: Mapping[str, Field] = {
     ),
 }
 
+_GENERATED: Mapping[str, Field] = {
+    "role_id": Text("ID of the role, which is the default entity alias.", required=True),
+    "bound_ids": Texts("Unique IDs of the principals in bound_iam_principal_arn."),
+    "tag_key": Text("Key that signs the role's tags.", required=True, secret=True),
+}
+"""The fields of a role that `_finish` generates, and that an import supplies."""
 
 _TAG = ":role_tag"
 """The key under which a login stores the instance's role tag (in `Login.known`), for checks at token renewal."""
@@ -112,6 +120,8 @@ class AwsMethod:
         paths = (
             *configuration.paths(),
             *_ROLES.paths(),
+            _ROLES.import_path(_GENERATED),
+            *imports.paths(),
             *lists,
             *(dataclasses.replace(spec, pattern=_deprecated(spec.pattern)) for spec in lists),
             PathSpec(
@@ -143,7 +153,9 @@ class AwsMethod:
                     return None  # the login did not identify an instance in this region
             else:
                 await instances.extend(view, metadata["instance_id"], ctx.now, role.params.token_max_ttl)
-            _check_bound(role, metadata, ("bound_account_id", "bound_region", "bound_ami_id", "bound_ec2_instance_id"))
+            _check_bound(role, metadata, ("bound_account_id", "bound_region", "bound_ec2_instance_id"))
+            if IMPORTED not in metadata:  # Vault does not record the AMI
+                _check_bound(role, metadata, ("bound_ami_id",))
             tag = metadata.get(_TAG, "")
             if "instance_id" in metadata:
                 where = metadata["instance_id"], metadata["region"], metadata["account_id"]

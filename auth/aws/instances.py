@@ -95,7 +95,7 @@ async def admit(
                 "the instance has already logged in, and reauthentication is disallowed: see identity-accesslist"
             )
         newer = _time(document.pending_time) > _time(before.pending_time)
-        if not hmac.compare_digest(_hash(nonce), before.nonce) and not (moves and newer):
+        if not hmac.compare_digest(hash_nonce(nonce), before.nonce) and not (moves and newer):
             raise LoginRejected("the instance has already logged in with another nonce: see identity-accesslist")
         if _time(document.pending_time) < _time(before.pending_time):
             raise LoginRejected("the identity document is older than that of the last login")
@@ -103,7 +103,7 @@ async def admit(
     at = int(now.timestamp())
     seen = Seen(
         role=role,
-        nonce=_hash(new_nonce or nonce),
+        nonce=hash_nonce(new_nonce or nonce),
         pending_time=document.pending_time,
         updated=at,
         ends=max(at + lifetime_s, 0 if before is None else before.ends),
@@ -133,7 +133,8 @@ async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:
     return names[-1] if len(names) >= SWEPT_AT_ONCE else ""
 
 
-def _hash(nonce: str) -> bytes:
+def hash_nonce(nonce: str) -> bytes:
+    """Return the stored form of a reauthentication nonce."""
     return hashlib.sha256(nonce.encode(errors="surrogatepass")).digest()
 
 

@@ -149,6 +149,11 @@ class Denied(msgspec.Struct, frozen=True, kw_only=True):
     created: int
 
 
+def deny(view: StorageView, tag: str, created: int) -> None:
+    """Add a role tag to the deny list. created: in Unix seconds."""
+    view.put(_deny_list_key(tag), msgspec.msgpack.encode(Denied(tag=tag, created=created)))
+
+
 async def _check_taken(view: StorageView, value: str) -> None:
     """Raise LoginRejected for a tag on the deny list."""
     if await view.get(_deny_list_key(value)) is not None:
@@ -223,7 +228,7 @@ async def _deny(roles: Roles[Role], ctx: HandlerContext, view: StorageView) -> R
         raise FailedPrecondition(
             f"the deny list has reached its limit of {DENIED_MAX} tags: re-create the role and issue new tags"
         )
-    view.put(_deny_list_key(tag), msgspec.msgpack.encode(Denied(tag=tag, created=int(ctx.now.timestamp()))))
+    deny(view, tag, int(ctx.now.timestamp()))
     return Response(warnings=() if role else ("the tag does not name an existing role: check the value",))
 
 

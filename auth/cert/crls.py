@@ -1,7 +1,7 @@
 """The `crls/` paths: certificate revocation lists that are uploaded or fetched periodically.
 
 crls/<name>      a CRL's metadata (`revocation.CrlMetadata`)
-revoked/<name>   the CRL, in DER
+revoked/<name>   the CRL, in DER; for a CRL imported from Vault, its decimal serial numbers, separated by spaces
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.auth.cert.revocation import (
     CrlMetadata,
+    Revoked,
     build_crl_metadata,
     check_crl,
     check_successor,
@@ -28,13 +29,17 @@ from holdfast.core.plugin import (
     Boolean,
     Field,
     HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
     StorageView,
     Text,
 )
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 LISTS_MAX = 100
 """The limit of CRLs per mount. Every login checks all of them."""
@@ -47,12 +52,25 @@ _LIST: Mapping[str, Field] = {
     "url": Text("URL from which the CRL is fetched every hour. Set either crl or url."),
     "fail_open": Boolean("Allow logins while the CRL is past its next update time.", default=True),
 }
+_IMPORT: Mapping[str, Field] = {
+    "serials": Text(
+        "Revoked serial numbers in decimal, separated by spaces.",
+        bytes_max=BYTES_MAX,
+        pattern="[0-9 -]+",
+        rule="decimal numbers",
+    ),
+    "url": Text("URL from which the CRL is fetched every hour, if any."),
+}
 
 
 async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datetime) -> None:
     """Raise Revoked if a CRL lists a certificate of the chain, or cannot be trusted."""
     for name in await view.list("crls", limit=LISTS_MAX):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
+        if listed is not None and listed.serials_only:
+            if await _has_imported_serial(view, name, [certificate.serial_number for certificate in chain]):
+                raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
+            continue
         for place, certificate in enumerate(chain):
             if listed is None or not listed.about(certificate):
                 continue
@@ -69,6 +87,10 @@ async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: by
     """
     for name in await view.list("crls", limit=LISTS_MAX):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
+        if listed is not None and listed.serials_only:
+            if await _has_imported_serial(view, name, [serial]):
+                return True
+            continue
         if listed is None or (issuer and issuer != listed.issuer):
             continue
         if key_id and listed.key_id and key_id != listed.key_id:
@@ -77,6 +99,11 @@ async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: by
         if crl.get_revoked_certificate_by_serial_number(serial) is not None:
             return True
     return False
+
+
+async def _has_imported_serial(view: StorageView, name: str, serials: Sequence[int]) -> bool:
+    revoked = b" %b " % (await view.get(f"revoked/{name}") or b"")
+    return any(b" %d " % serial in revoked for serial in serials)
 
 
 async def fetch_next(
@@ -101,10 +128,11 @@ async def fetch_next(
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
         try:
             crl = parse_crl(await context.compute(fetch_crl, listed.url))
-            known = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
-            check_successor(
-                crl, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
-            )
+            if not listed.serials_only:  # an imported CRL has no issuer or date to compare
+                known = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
+                check_successor(
+                    crl, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+                )
         except (Unavailable, InvalidArgument) as error:
             problem = error
             continue
@@ -140,14 +168,35 @@ class _Lists(Records[CrlMetadata]):
         return listed, ()
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
-        crl = x509.load_der_x509_crl(await view.get(f"revoked/{self.named(ctx)}") or b"")
+        stored = await view.get(f"revoked/{self.named(ctx)}") or b""
+        if record.serials_only:
+            numbers = stored.decode().split()
+        else:
+            numbers = [str(revoked.serial_number) for revoked in x509.load_der_x509_crl(stored)]
         ends = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": ends} if record.url else None
-        serials: dict[str, Any] = {str(revoked.serial_number): {} for revoked in crl}
+        serials: dict[str, Any] = {number: {} for number in numbers}
         return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002
         view.delete(f"revoked/{self.named(ctx)}")
+
+
+def import_path() -> PathSpec:
+    """Return the path that imports a CRL from a Vault snapshot."""
+    operation = OperationSpec(_import, "Import the serial numbers of a CRL.", _IMPORT, imports=True)
+    return PathSpec(
+        "import/crls/{name}", {Operation.UPDATE: operation}, operation.help, captures=LISTS.captures, caseless=True
+    )
+
+
+async def _import(ctx: HandlerContext, view: StorageView) -> Response:
+    name, url = LISTS.named(ctx), ctx.data["url"]
+    if len({name, *await view.list("crls", limit=LISTS_MAX)}) > LISTS_MAX:
+        raise FailedPrecondition(f"a mount can have at most {LISTS_MAX} CRLs: combine some of them")
+    LISTS.put(view, name, CrlMetadata(url=url and check_http_url(url, "url"), serials_only=True))
+    view.put(f"revoked/{name}", ctx.data["serials"].encode())
+    return Response()
 
 
 LISTS = _Lists(

@@ -120,6 +120,7 @@ class CertMethod:
             _SETTINGS.spec(),
             *_ROLES.paths(),
             *lists.LISTS.paths(),
+            lists.import_path(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the connection's client certificate."),
         )
 

@@ -47,6 +47,7 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
     url: where the CRL is fetched from, if it is. issuer: the CA's name, in DER. key_id: the authority key ID, if
         present.
     next_update, fetched: Unix seconds, or 0. fail_open: whether logins are allowed after next_update.
+    serials_only: the CRL was imported from Vault, which stores only its serial numbers and applies them to every CA.
     """
 
     format: int = 1
@@ -56,6 +57,7 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
     next_update: int = 0
     fetched: int = 0
     fail_open: bool = True
+    serials_only: bool = False
 
     def about(self, certificate: x509.Certificate) -> bool:
         """Return whether the CRL covers a certificate."""

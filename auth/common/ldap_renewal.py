@@ -16,6 +16,7 @@ from holdfast.core.plugin import (
     HandlerContext,
     StorageView,
 )
+from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.proto.errors import Unavailable
 
 _ACCOUNT, _HAS_PASSWORD = "ldap_account", "ldap_has_password"
@@ -59,6 +60,8 @@ async def current_groups(
     Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
     account. known: holds the `account_facts` of the login."""
     seen = await load(view, f"seen/{name}") if name else None
+    if seen is None and (groups := imported_groups(known)) is not None:
+        seen = Entry(groups=groups)
     if seen is None or directory is None or not directory.searches:
         return None if seen is None else seen.groups
     try:

@@ -15,8 +15,19 @@ import msgspec
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network
 from holdfast.common import insecure
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Login, StorageView
+from holdfast.core.plugin import (
+    FeatureLevel,
+    Field,
+    HandlerContext,
+    Login,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+)
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings, stored_records
+from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -91,6 +102,25 @@ class Roles(Records[T]):
         )
         self._own, self._check, self._finish = members, check, finish
 
+    def import_path(self, generated: Mapping[str, Field]) -> PathSpec:
+        """Return the path that imports a role from a Vault snapshot.
+
+        generated: the fields that `finish` would generate or look up, and that the import supplies instead.
+        """
+
+        async def import_role(ctx: HandlerContext, view: StorageView) -> Response:
+            values = {name: ctx.data[name] for name in (*self._own, *generated) if ctx.data[name] is not None}
+            role = self.kind(**values, params=TokenParams().changed(ctx.data))
+            warnings = (*self._check(role), *insecure.accept(role.risks()))
+            self.put(view, self.named(ctx), role)
+            return Response(warnings=warnings)
+
+        members = {**self._own, **generated, **TOKEN_FIELDS}
+        operation = OperationSpec(import_role, "Import a role with its ID.", members, imports=True)
+        return PathSpec(
+            "import/role/{role}", {Operation.UPDATE: operation}, operation.help, captures=self.captures, caseless=True
+        )
+
     async def load(self, view: StorageView, name: str) -> T | None:
         """Load a role from the cache. Returns None if it does not exist or the name is invalid. Raises Corruption."""
         try:
@@ -155,13 +185,14 @@ class Roles(Records[T]):
         """Re-evaluate a login for token renewal, with the current version of the role that the token's metadata names.
 
         The result lists no groups, which leaves the entity's group memberships unchanged.
-        check: raises LoginRejected if the role no longer accepts the identity in the metadata.
+        check: raises LoginRejected if the role no longer accepts the identity in the metadata. It is skipped for a
+            token that Vault issued, because Vault neither records nor checks that identity for renewals.
         """
         role = await self.load(view, metadata.get("role", ""))
         if role is not None:
             insecure.enforce(role.risks())
         try:
-            if role is not None and check is not None:
+            if role is not None and check is not None and IMPORTED not in metadata:
                 check(role, metadata)
         except LoginRejected:
             return None

@@ -116,10 +116,13 @@ class Settings(Generic[T]):
         before = await self.find(view)
         if self._stays is not None:
             ctx = completed(ctx, self._members, None if before is None else self._stays(before))
-        settings = await self._make(ctx, view, before)
+        return Response(warnings=self.store(view, await self._make(ctx, view, before)))
+
+    def store(self, view: StorageView, settings: T) -> tuple[str, ...]:
+        """Store a configuration and return the warnings about it. Raises an error if it is forbidden as insecure."""
         warnings = insecure.accept(self._risks(settings))
         view.put(self._path, msgspec.msgpack.encode(settings))
-        return Response(warnings=(*warnings, *filter(None, [self._missing(settings)])))
+        return (*warnings, *filter(None, [self._missing(settings)]))
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         view.delete(self._path)

@@ -149,6 +149,7 @@ class GcpMethod:
         paths = (
             _SETTINGS.spec(),
             *_ROLES.paths(),
+            _ROLES.import_path({"role_id": Text("ID of the role, which is the default entity alias.", required=True)}),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
         return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
@@ -310,7 +311,7 @@ async def _check_instance(
     asking = await view.parsed("config", key_source.ProviderThrottles)
     token = await asking.provider(ctx, gcp_instances.access_token, config.credentials, ctx.now)
     presented = gcp_instances.InstanceRef(
-        *(metadata[name] for name in ("project_id", "zone", "instance_name", "instance_id"))
+        *(metadata.get(name, "") for name in ("project_id", "zone", "instance_name", "instance_id"))
     )
     wanted = role.bound_labels, role.bound_instance_groups
     await ctx.compute(gcp_instances.check, config.compute, token, presented, *wanted)

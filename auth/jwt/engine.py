@@ -140,6 +140,11 @@ class JwtMethod:
     def paths(self) -> Sequence[PathSpec]:
         return (
             _SETTINGS.spec(),
+            PathSpec(
+                "import/config",
+                {Operation.UPDATE: OperationSpec(_import_config, "Import the configuration.", CONFIG, imports=True)},
+                "Import the configuration without contacting the issuer. The first login fetches the keys.",
+            ),
             *_ROLES.paths(),
             PathSpec(
                 "explain/{role}",
@@ -361,6 +366,21 @@ def _config_response(config: Config) -> dict[str, Any]:
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
+    config = _validated_config(ctx)
+    view.delete("keys")
+    if not config.public_keys:  # fail now instead of at every login
+        keys = await ctx.compute(key_source.fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
+        fetched = key_source.Fetched(keys=keys, at=int(ctx.now.timestamp()))
+        view.put("keys", msgspec.msgpack.encode(fetched))
+    return config
+
+
+async def _import_config(ctx: HandlerContext, view: StorageView) -> Response:
+    view.delete("keys")
+    return Response(warnings=_SETTINGS.store(view, _validated_config(ctx)))
+
+
+def _validated_config(ctx: HandlerContext) -> Config:
     data = ctx.data
     sources = [name for name in ("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys") if data[name]]
     if len(sources) != 1:
@@ -383,13 +403,9 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     )
     if config.client_id and not config.discovery_url:
         raise InvalidArgument("oidc_client_id requires oidc_discovery_url", field="oidc_discovery_url")
-    view.delete("keys")
-    if not config.public_keys:  # fail now instead of at every login
+    if not config.public_keys:
         check_http_url(config.jwks_url or config.discovery_url, sources[0])
         trust_of(config.ca_pem, "oidc_discovery_ca_pem" if config.discovery_url else "jwks_ca_pem")
-        keys = await ctx.compute(key_source.fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
-        fetched = key_source.Fetched(keys=keys, at=int(ctx.now.timestamp()))
-        view.put("keys", msgspec.msgpack.encode(fetched))
     return config
 
 

@@ -311,8 +311,13 @@ def _entity(record: bytes | None) -> Entity | None:
 
 
 def is_id(text: str) -> bool:
-    """Return whether a string has the form of an ID, and is therefore a single path segment."""
-    return len(text) == _ID_CHARS and text.replace("-", "").isalnum() and text.isascii()
+    """Return whether a string has the form of an ID, and is therefore a single path segment.
+
+    An ID that was imported from a namespace of OpenBao ends with "." and that namespace's ID.
+    """
+    uuid, dot, suffix = text.partition(".")
+    is_suffix_valid = not dot or (suffix.isalnum() and len(suffix) <= _ID_CHARS)
+    return len(uuid) == _ID_CHARS and uuid.replace("-", "").isalnum() and is_suffix_valid and text.isascii()
 
 
 _ID_CHARS = 36

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Collection, Sequence
 
-from holdfast.core.identity import effects, entities, fields, groups
+from holdfast.core.identity import effects, entities, fields, groups, imports
 from holdfast.core.identity.aliases import alias_paths
 from holdfast.core.identity.context import directory, mounts
 from holdfast.core.identity.mfa.enforcements import EnforcementPaths
 from holdfast.core.identity.mfa.logins import enrolment_path
 from holdfast.core.identity.mfa.methods import method_paths
+from holdfast.core.identity.oidc import imports as oidc_imports
 from holdfast.core.identity.oidc.provider import ProviderPaths
 from holdfast.core.identity.oidc.settings import settings_paths
 from holdfast.core.identity.oidc.tokens import token_paths
@@ -82,6 +83,8 @@ class IdentityEngine:
             *settings_paths(),
             *token_paths(),
             *self._provider.paths(),
+            *imports.import_paths(),
+            *oidc_imports.import_paths(),
             PathSpec(
                 "lookup/entity",
                 {Operation.UPDATE: OperationSpec(_lookup_entity, "Look up an entity.", _LOOKUP, in_turn=False)},

@@ -6,10 +6,36 @@ from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.logins.lockout import load, lock_path, lockout_prefix
+from holdfast.core.logins.lockout import load, lock_path, lockout_prefix, record
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.mounts.table import LockoutConfig
+from holdfast.core.plugin import (
+    Duration,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
+from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.imported import UnixTime
 from holdfast.core.plugin.names import scan
+
+_IMPORT = {
+    "users": Objects(
+        "Users to lock out.",
+        members={
+            "mount_accessor": Text(
+                "Accessor of the auth method.", required=True, pattern=r"[\w.-]+", rule="an accessor"
+            ),
+            "name": Text("Name of the user.", required=True),
+            "locked": UnixTime("When the lockout began.", required=True),
+            "duration": Duration("Duration of the lockout.", required=True),
+        },
+    )
+}
 
 
 def lockout_mounts() -> Sequence[SystemMount]:
@@ -29,6 +55,11 @@ class LockedUsersEngine:
         return (
             PathSpec(
                 "", {Operation.READ: OperationSpec(_list, "List the locked users.", of_mount)}, "The locked users."
+            ),
+            PathSpec(
+                "import",
+                {Operation.UPDATE: OperationSpec(_import, "Import user lockouts.", _IMPORT, imports=True)},
+                "Imports the user lockouts of a Vault snapshot.",
             ),
             PathSpec(
                 "{mount_accessor}/unlock/{alias_identifier}",
@@ -68,6 +99,13 @@ async def _locked(view: StorageView, accessor: str, now: datetime) -> AsyncItera
         lock = await load(view, f"locks/{accessor}/{name}")
         if lock is not None and not lock.ended(now):
             yield lock.alias
+
+
+async def _import(ctx: HandlerContext, view: StorageView) -> Response:
+    for user in ctx.data["users"]:  # the auth methods with a lockout count failures under the lowercase name
+        config = LockoutConfig(duration_s=user["duration"])
+        record(view, user["mount_accessor"], user["name"].lower(), user["locked"], config)
+    return Response()
 
 
 async def _unlock(ctx: HandlerContext, view: StorageView) -> Response:

@@ -38,6 +38,7 @@ from holdfast.core.tokens.access_keys import create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
+from holdfast.core.tokens.imports import import_paths
 from holdfast.core.tokens.roles import apply_role_limits, diagnose_roles, role_paths
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
@@ -240,6 +241,7 @@ class TokenEngine:
                 sudo=True,
             ),
             *role_paths(),
+            *import_paths(),
         )
         return with_effects(paths, _EFFECTS)
 

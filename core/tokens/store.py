@@ -7,6 +7,7 @@ salt                     32 random bytes, generated once
 id/<hash>                the token's entry; <hash> = HMAC-SHA-256(salt, "id:" token)
 accessor/<hash>          the token's hash; <hash> = HMAC-SHA-256(salt, "accessor:" accessor)
 child/<hash>/<hash>      empty: the second token is a child of the first
+vault-key                the key that verifies tokens imported from Vault (`vault_tokens.py`)
 access-key/<name>        the token's access key (`access_keys.py`)
 ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)
 
@@ -33,6 +34,7 @@ from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.core.plugin.names import scan
+from holdfast.core.tokens import vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unauthenticated, Unavailable
 
@@ -150,9 +152,17 @@ async def create(
     return token
 
 
+async def hash_of(view: StorageView, token: str) -> str:
+    """Return the hash under which a token is stored. A long Vault token is stored under the hash of the ID in it."""
+    if token.startswith(vault_tokens.PREFIX) and len(token) <= TOKEN_CHARS_MAX:
+        key = await view.get(vault_tokens.KEY_NAME)
+        token = (key and vault_tokens.short_id(token, key)) or token
+    return (await _hashes(view)).token(token)
+
+
 async def exists(view: StorageView, token: str) -> bool:
     """Return whether a token is stored, valid or not."""
-    return await view.get(f"id/{(await _hashes(view)).token(token)}") is not None
+    return await view.get(f"id/{await hash_of(view, token)}") is not None
 
 
 async def lookup(
@@ -184,12 +194,12 @@ async def authenticate(
 ) -> AuthenticatedToken | None:
     """Return a namespace's stored token, expired or not, or None if there is none.
 
-    A missing, malformed or unknown token always costs one hash and two reads. The hash is keyed, so neither the stored
-    data nor the timing can confirm a guess.
+    A missing, malformed or unknown token costs one hash and two reads, and a MAC and a third read if it has Vault's
+    prefix. The hash is keyed, so neither the stored data nor the timing can confirm a guess.
 
     mounted: the UUIDs of the auth methods that are enabled in the namespace.
     """
-    token_hash = (await _hashes(view)).token(token)
+    token_hash = await hash_of(view, token)
     record = await view.get(f"id/{token_hash}")
     if record is None:
         return None
@@ -219,7 +229,7 @@ async def by_token(
     view: StorageView, token: str, *, now: datetime, mounted: Container[str] = ()
 ) -> AuthenticatedToken | None:
     """Look up a token other than the caller's. Return None if it is not valid."""
-    return await by_hash(view, (await _hashes(view)).token(token), now=now, mounted=mounted)
+    return await by_hash(view, await hash_of(view, token), now=now, mounted=mounted)
 
 
 async def depth(view: StorageView, entry: TokenEntry) -> int:

@@ -70,13 +70,15 @@ async def wrap(
     """
     if ttl_s > WRAP_TTL_S_MAX:
         raise InvalidArgument(f"the wrap TTL must be at most {WRAP_TTL_S_MAX} s", field="wrap_ttl")
-    source_accessor = (
-        response.auth.get("accessor") if response.auth else (response.data or {}).get("secret_id_accessor")
-    )
-    accessor = str(source_accessor or "")
     encoded = await response_codec.encode_async(response)
-    wrapped = Wrapped(answer=encoded, path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor)
+    wrapped = Wrapped(answer=encoded, path=path, created=now, ttl_s=ttl_s, wrapped_accessor=accessor_in(response))
     return await store_under_new_token(txn, wrapped, scope=scope, now=now, random_bytes=random_bytes)
+
+
+def accessor_in(response: Response) -> str:
+    """Return the accessor of the token or the secret ID in a response, or ""."""
+    accessor = response.auth.get("accessor") if response.auth else (response.data or {}).get("secret_id_accessor")
+    return str(accessor or "")
 
 
 async def rewrap(

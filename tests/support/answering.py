@@ -18,7 +18,7 @@ class Asked:
 
 
 @contextmanager
-def answering(answer: Callable[[Asked], tuple[int, bytes]]) -> Iterator[str]:
+def answering(answer: Callable[[Asked], tuple[int, bytes]], content_type: str = "") -> Iterator[str]:
     """The URL of one that answers until the end. answer: HTTP status and body."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -27,6 +27,8 @@ def answering(answer: Callable[[Asked], tuple[int, bytes]]) -> Iterator[str]:
             status, said = answer(Asked(self.command, self.path, self.headers, body))
             self.send_response(status)
             self.send_header("Content-Length", str(len(said)))
+            if content_type:
+                self.send_header("Content-Type", content_type)
             self.end_headers()
             self.wfile.write(said)
 

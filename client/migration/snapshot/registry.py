@@ -9,13 +9,17 @@ from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
 from holdfast.client.migration.snapshot.translators import (
     audit,
     cors,
+    identity,
     internals,
     kv,
+    lockouts,
     mounts,
     namespaces,
     policies,
     quotas,
+    tokens,
 )
+from holdfast.client.migration.snapshot.translators.auth import AUTH_METHODS
 from holdfast.client.migration.snapshot.translators.engines import TRANSLATORS, leases
 
 ENGINES: dict[str, Translator] = {
@@ -23,9 +27,6 @@ ENGINES: dict[str, Translator] = {
     "kv": kv.translate,
 }
 """The translator for each type of secrets engine. It receives the scope of one mount."""
-
-AUTH_METHODS: dict[str, Translator] = {}
-"""The translator for each type of auth method. It receives the scope of one mount."""
 
 
 def is_supported(mount: Mount) -> bool:
@@ -65,7 +66,10 @@ STAGES: tuple[Translator, ...] = (
     policies.translate,
     cors.translate,
     translate_engines,
+    identity.translate,
     translate_auth_methods,
+    lockouts.translate,
+    tokens.translate,
     leases.translate,
     namespaces.translate_locks,
 )

@@ -31,7 +31,7 @@ from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
-_METHOD: Mapping[str, Field] = {
+METHOD_FIELDS: Mapping[str, Field] = {
     "method_name": Text("Name of the method, which can be used instead of its ID.", bytes_max=128),
     "issuer": Text("Issuer that the authenticator app displays, such as the company name."),
     "period": Duration("Validity period of a code. Defaults to 30 seconds.", maximum=86_400),
@@ -67,7 +67,7 @@ def method_paths() -> Sequence[PathSpec]:
         _path("mfa/method", listing, "The MFA methods."),
         _path(
             "mfa/method/totp",
-            {**listing, Operation.UPDATE: OperationSpec(_create, "Create a TOTP method.", _METHOD)},
+            {**listing, Operation.UPDATE: OperationSpec(_create, "Create a TOTP method.", METHOD_FIELDS)},
             "TOTP (time-based one-time password) MFA methods.",
         ),
         _path(
@@ -86,7 +86,7 @@ def method_paths() -> Sequence[PathSpec]:
             {
                 Operation.READ: reading,
                 Operation.UPDATE: OperationSpec(
-                    _update, "Update a TOTP method. Existing secrets are not affected.", _METHOD
+                    _update, "Update a TOTP method. Existing secrets are not affected.", METHOD_FIELDS
                 ),
                 Operation.DELETE: OperationSpec(_delete, "Delete a TOTP method."),
             },
@@ -112,7 +112,7 @@ def store(txn: Transaction, scope: Scope, settings: Settings) -> None:
 
 async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
-    method = _build_method(new_id(ctx.random_bytes), {**_DEFAULTS, **_supplied(ctx)})
+    method = method_from_parameters(new_id(ctx.random_bytes), ctx.data)
     await _put(tree, ctx.scope, method)
     return Response(data={"method_id": method.id})
 
@@ -120,12 +120,17 @@ async def _create(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _update(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     before = await _own_method(ctx, tree)
-    await _put(tree, ctx.scope, _build_method(before.id, {**_to_parameters(before), **_supplied(ctx)}))
+    await _put(tree, ctx.scope, _build_method(before.id, {**_to_parameters(before), **_supplied(ctx.data)}))
     return Response()
 
 
-def _supplied(ctx: HandlerContext) -> dict[str, Any]:
-    return {name: value for name, value in ctx.data.items() if value not in (None, "")}
+def _supplied(data: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in data.items() if value not in (None, "")}
+
+
+def method_from_parameters(id_: str, data: Mapping[str, Any]) -> Method:
+    """Build a new TOTP method, with defaults for omitted parameters. Raises InvalidArgument."""
+    return _build_method(id_, {**_DEFAULTS, **_supplied(data)})
 
 
 def _build_method(id_: str, data: Mapping[str, Any]) -> Method:

@@ -42,12 +42,14 @@ class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
     """A private key in PKCS #8 DER. id: its `kid`. until: when a retired key stops being published.
 
     algorithm: set for a retired key whose named key now has another algorithm.
+    public: in DER, instead of `private`, for a retired key imported from Vault, which discards the private key.
     """
 
     id: str
     private: bytes
     until: datetime | None = None
     algorithm: str = ""
+    public: bytes = b""
 
     def __repr__(self) -> str:
         return f"<SigningKey {self.id}>"

@@ -71,7 +71,7 @@ _ASSIGNMENT: Mapping[str, Field] = {
     "entity_ids": Texts("IDs of the assigned entities; * for all.", default=None),
     "group_ids": Texts("IDs of the assigned groups; * for all.", default=None),
 }
-_CLIENT: Mapping[str, Field] = {
+CLIENT_FIELDS: Mapping[str, Field] = {
     "key": fields.Name("Name of the signing key."),
     "redirect_uris": Texts("Allowed redirect URIs.", default=None),
     "assignments": fields.Names(
@@ -124,8 +124,8 @@ def settings_paths() -> Sequence[PathSpec]:
         ),
         *_crud_paths(
             "client",
-            _CLIENT,
-            _write_client,
+            CLIENT_FIELDS,
+            write_client,
             _show_client,
             "Client applications that authenticate users through the OIDC provider.",
         ),
@@ -362,7 +362,8 @@ async def _show_assignment(
     return None if result is None else {"entity_ids": list(result.entity_ids), "group_ids": list(result.group_ids)}
 
 
-async def _write_client(ctx: HandlerContext, store: Store, name: str) -> None:
+async def write_client(ctx: HandlerContext, store: Store, name: str) -> None:
+    """Create or update an OIDC client from the request's parameters. Raises InvalidArgument."""
     parameters = {"id_token_ttl": "id_token_s", "access_token_ttl": "access_token_s"}
     changes = _supplied(
         ctx, {"key": "key", "redirect_uris": "redirect_uris", "assignments": "assignments", **parameters}

@@ -78,13 +78,19 @@ def sign(key: Key, claims: Mapping[str, Any]) -> str:
     return jwt.encode(dict(claims), private, algorithm=key.algorithm, headers={"kid": key.present.id})
 
 
+def _public_key(signing_key: SigningKey) -> Any:
+    if signing_key.public:
+        return serialization.load_der_public_key(signing_key.public)
+    return load(signing_key.private).public_key()
+
+
 def to_jwks(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
     """Return the public keys as a JWKS."""
     jwks: list[dict[str, Any]] = []
     algorithms = jwt.algorithms.get_default_algorithms()
     for key in keys:
         for signing_key in (key.present, key.next, *valid(key, now)):
-            public = load(signing_key.private).public_key()
+            public = _public_key(signing_key)
             algorithm = signing_key.algorithm or key.algorithm
             codec: Any = algorithms[algorithm]
             jwk = codec.to_jwk(public, as_dict=True)
@@ -108,7 +114,7 @@ def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dic
                 continue
             options: Any = {"verify_aud": "audience" in wanted, "verify_exp": False, "verify_iat": False}
             try:
-                public = load(signing_key.private).public_key()
+                public = _public_key(signing_key)
                 algorithm = signing_key.algorithm or key.algorithm
                 claims: dict[str, Any] = jwt.decode(token, public, [algorithm], options=options, **wanted)
             except jwt.InvalidTokenError:

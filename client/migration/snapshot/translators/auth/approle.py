@@ -1,0 +1,56 @@
+"""AppRole: roles with their role IDs, and secret IDs, of which Vault stores only an HMAC."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Iterator
+from typing import Any
+
+from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.records import Records
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators.auth.common import ROLE, copy_token_parameters, unix_time
+
+_SECRET_ID = "secret ID"  # noqa: S105  (a kind in the report)
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the roles, each followed by its secret IDs."""
+    for name in scope.records.names("role/"):
+        with scope.translating(ROLE, name, restriction=True):
+            fields = copy_token_parameters(Fields(scope.records.json(f"role/{name}")))
+            key, prefix = fields.take("hmac_key"), fields.take("secret_id_prefix") or "secret_id/"
+            folder = f"{prefix}{hmac.digest(key.encode(), name.encode(), 'sha256').hex()}/"
+            secret_ids = scope.records.under(folder)
+            secret_ids.claim_all()
+            has_secret_ids = any(secret_ids.names())
+            yield scope.step(ROLE, name, f"role/{name}", _role(fields), restriction=True, concurrent=not has_secret_ids)
+            if has_secret_ids and not scope.has_failed(ROLE, name):
+                items = _secret_ids(scope, name, secret_ids)
+                yield from scope.batches(
+                    _SECRET_ID, f"import/secret-ids/{name}", "secret_ids", items, data={"hmac_key": key}
+                )
+                if prefix != "secret_id/":
+                    scope.note(ROLE, name, "local_secret_ids is not supported: the secret IDs are stored with the role")
+    scope.records.ignore("salt", "role_id/", "accessor/", "accessor_local/")
+
+
+def _role(fields: Fields) -> dict[str, Any]:
+    fields.copy("role_id", "bind_secret_id", "secret_id_num_uses").seconds("secret_id_ttl")
+    for name in ("bound_cidr_list", "bound_cidr_list_list", "secret_id_bound_cidrs"):  # the newest name wins
+        fields.copy_if_set(secret_id_bound_cidrs=name)
+    return fields.ignore("lower_case_role_name").finish()
+
+
+def _secret_ids(scope: Scope, role: str, records: Records) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the role's secret IDs that have not expired."""
+    for digest in records.names():
+        stored = records.json(digest)
+        name = f"{role} (accessor {stored.get('secret_id_accessor')})"
+        with scope.translating(_SECRET_ID, name):
+            fields = Fields(stored).convert(unix_time, "creation_time", "last_updated_time", "expiration_time")
+            fields.copy("metadata", "cidr_list", accessor="secret_id_accessor", token_bound_cidrs="token_cidr_list")  # noqa: S106
+            uses = min(filter(None, (fields.take("secret_id_num_uses"), fields.take("SecretIDNumUses"))), default=0)
+            item = {"hmac": digest, "num_uses": uses, **fields.ignore("secret_id_ttl").finish()}
+            if "expiration_time" not in item or item["expiration_time"] > scope.now.timestamp():
+                yield name, item

@@ -1,0 +1,105 @@
+"""LDAP, Kerberos, RADIUS and GitHub: the methods that map the users and groups of another system to policies.
+
+A lost mapping could be the one with a policy that denies access. The configuration, without which nobody can log in,
+is therefore sent only after all mappings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators.auth.common import (
+    CONFIG,
+    copy_token_parameters,
+    prerequisite,
+    translate_config,
+)
+
+GROUP_PREFIXES = {"ldap": "group/", "github": "struct/map/teams/"}
+"""Where the methods with renewable tokens store the policies of groups."""
+
+_MAPPING = "policy mapping"
+_RADIUS_TIMEOUT_S_MAX = 10
+
+
+def translate_ldap(scope: Scope) -> Iterator[Step]:
+    """Yield the mappings and the configuration of an LDAP mount."""
+    yield from _translate_mappings(scope, "group/", "groups/")
+    yield from _translate_mappings(scope, "user/", "users/")
+    yield from translate_config(scope, _ldap_config)
+
+
+def translate_kerberos(scope: Scope) -> Iterator[Step]:
+    """Yield the mappings, the LDAP configuration and the keytab of a Kerberos mount."""
+    yield from _translate_mappings(scope, "group/", "groups/")
+    yield from translate_config(scope, _ldap_config, "config/ldap")
+    if "config/ldap" in scope.records:
+        yield from translate_config(scope, _kerberos_config)
+    elif "config" in scope.records:
+        scope.records.read("config")
+        scope.withhold(CONFIG, "config", "without config/ldap, Vault rejects every login, but Holdfast would not")
+
+
+def translate_radius(scope: Scope) -> Iterator[Step]:
+    """Yield the mappings and the configuration of a RADIUS mount."""
+    yield from _translate_mappings(scope, "user/", "users/")
+    yield from translate_config(scope, _radius_config)
+    if "config" in scope.records:
+        scope.note(CONFIG, "config", "the server must sign its responses: see require_message_authenticator")
+
+
+def translate_github(scope: Scope) -> Iterator[Step]:
+    """Yield the mappings and the configuration of a GitHub mount."""
+    for kind in ("teams", "users"):
+        yield from _translate_mappings(scope, f"struct/map/{kind}/", f"map/{kind}/")
+    yield from translate_config(scope, _github_config)
+
+
+def _translate_mappings(scope: Scope, prefix: str, path: str) -> Iterator[Step]:
+    for name in scope.records.names(prefix):
+        with prerequisite(scope, _MAPPING, path + name):
+            fields = Fields(scope.records.json(prefix + name)).ignore("key")
+            if name != name.lower() and scope.mount.type == "ldap":
+                scope.note(_MAPPING, path + name, "skipped, because names are looked up in lower case")
+                continue
+            if name != name.lower() and prefix + name.lower() in scope.records:
+                raise Unsupported("another mapping differs only in letter case, which Holdfast ignores")
+            fields.copy_if_set("value", policies="Policies", groups="Groups")
+            yield scope.step(_MAPPING, path + name, path + name, fields.finish(), restriction=True)
+
+
+def _ldap_config(fields: Fields) -> None:
+    copy_token_parameters(fields)
+    fields.copy_if_set("url", "starttls", "insecure_tls", "certificate", "tls_min_version", "tls_max_version")
+    fields.copy_if_set("binddn", "bindpass", "discoverdn", "upndomain", "dereference_aliases", "request_timeout")
+    fields.copy_if_set("userdn", "userattr", "userfilter", "username_as_alias", "max_page_size")
+    fields.copy_if_set("groupdn", "groupattr", "groupfilter", "use_token_groups", "anonymous_group_search")
+    fields.copy_if_set(
+        client_tls_cert="ClientTLSCert",
+        client_tls_key="ClientTLSKey",
+        enable_samaccountname_login="EnableSamaccountnameLogin",
+    )
+    # Vault treats these two as true in a record that lacks them. The cluster rejects case-sensitive names.
+    fields.parameters["use_pre111_group_cn_behavior"] = fields.take("use_pre111_group_cn_behavior", default=True)
+    fields.parameters["case_sensitive_names"] = fields.take("CaseSensitiveNames", default=True)
+    fields.ignore("deny_null_bind", "connection_timeout", "password_policy", "rotation_url")
+
+
+def _kerberos_config(fields: Fields) -> None:
+    fields.copy("keytab", "service_account", "add_group_aliases", "remove_instance_name")
+
+
+def _radius_config(fields: Fields) -> None:
+    copy_token_parameters(fields).copy("host", "port", "secret", "nas_port", "nas_identifier")
+    fields.copy("unregistered_user_policies").ignore("dial_timeout")
+    fields.convert(lambda seconds: min(seconds, _RADIUS_TIMEOUT_S_MAX) or None, "read_timeout")
+
+
+def _github_config(fields: Fields) -> None:
+    copy_token_parameters(fields).copy_if_set("organization", "organization_id")
+    if "organization_id" not in fields.parameters:  # the cluster would ask GitHub, and stop the import if that fails
+        raise Unsupported("Vault has not looked up organization_id yet: log in to Vault once, or write it to config")
+    fields.parameters["base_url"] = fields.take("base_url") or "https://api.github.com"

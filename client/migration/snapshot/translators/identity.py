@@ -1,0 +1,186 @@
+"""Entities, groups and their aliases, with their original IDs.
+
+An entity is never simply left out, because its next login would create a new one, without the disabled state, the MFA
+requirement or the policies that deny access. An entity that cannot be carried over exactly is imported as disabled.
+If even that fails, or a group or the MFA settings fail, the namespace's auth methods and login tokens are withheld.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.protobuf import Message
+from holdfast.client.migration.snapshot.records import Records, decompress
+from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators import mfa, oidc
+
+_STORE = "identity store"
+_NAME_BYTES_MAX = 256
+
+_Items = Iterator[tuple[str, dict[str, Any]]]
+
+
+def is_incomplete(scope: Scope) -> bool:
+    """Return whether a namespace or one of its parents lacks identity data that may restrict logins and tokens."""
+    ancestors = [other for other in scope.namespaces if scope.namespace.path.startswith(other.path)]
+    return any(scope.for_namespace(other).has_failed(_STORE, "identity/") for other in ancestors)
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the identity store of a namespace."""
+    for mount in scope.namespace.find_mounts("mounts", "identity"):
+        store = scope.for_mount(mount)
+        with store.translating(_STORE, "", restriction=True):
+            yield from _translate_directory(store)
+            yield from mfa.translate(store)
+        if store.has_failed(_STORE, ""):
+            store.records.under("packer/").claim_all()
+        yield from oidc.translate(store)
+
+
+def _translate_directory(scope: Scope) -> Iterator[Step]:
+    groups_of: dict[str, list[str]] = defaultdict(list)
+    member_groups: dict[str, list[str]] = defaultdict(list)
+    for group_id, group in _unpack(scope.records, "packer/group/buckets/"):
+        for entity_id in group.strings(5):
+            groups_of[entity_id].append(group_id)
+        for parent_id in group.strings(4):
+            member_groups[parent_id].append(group_id)
+    yield from _require(scope, "group", "groups", _groups(scope, member_groups))
+    yield from _require(scope, "entity", "entities", _entities(scope, groups_of))
+
+
+def _require(scope: Scope, kind: str, field: str, items: _Items) -> Iterator[Step]:
+    """Yield batches of entities or groups. Raises Unsupported if the cluster rejects one of them."""
+    for step in scope.batches(kind, f"import/{field}", field, items, concurrent=False, restriction=True):
+        yield step
+        if any(scope.report.has_failed(kind, name) for name in step.names):
+            raise Unsupported(f"the cluster rejected one of the {field}, so logins and their tokens are withheld")
+
+
+def _unpack(records: Records, prefix: str) -> Iterator[tuple[str, Message]]:
+    """Yield the ID and the message of each item in the buckets under a prefix."""
+    for bucket in records.names(prefix):
+        for item in Message(decompress(records.read(prefix + bucket))).messages(2):
+            yield item.string(1), item.message(2).message(2)
+
+
+def _groups(scope: Scope, member_groups: Mapping[str, list[str]]) -> _Items:
+    names: set[str] = set()
+    for group_id, group in _unpack(scope.records, "packer/group/buckets/"):
+        group.reject_unknown(*range(1, 14))
+        _check_namespace(scope, group.string(13))
+        item = {
+            "id": group_id,
+            "name": _usable_name(scope, "group", group_id, group.string(2), names),
+            "type": group.string(12) or "internal",
+            "policies": _policies(scope, "group", group_id, group.strings(3)),
+            "metadata": group.string_map(6),
+            "parents": group.strings(4),
+            "members": member_groups.get(group_id, []),
+            **_times(scope, group, 7, 8),
+        }
+        if 11 in group:
+            group.message(11).reject_unknown(*range(1, 15))
+            item["alias"] = _alias(scope, group.message(11))
+        yield f"group/id/{group_id}", item
+
+
+def _entities(scope: Scope, groups_of: Mapping[str, list[str]]) -> _Items:
+    records = scope.records
+    local = {
+        entity_id: message.messages(1)
+        for entity_id, message in _unpack(records, "packer/local-aliases/buckets/")
+        if not entity_id.endswith(".tmp")  # a performance secondary's copy of an entity
+    }
+
+    def read_entities() -> Iterator[tuple[str, Message, list[Message]]]:
+        for entity_id, entity in _unpack(records, "packer/buckets/"):
+            aliases = {alias.string(1): alias for alias in (*entity.messages(1), *local.get(entity_id, ()))}
+            yield entity_id, entity, list(aliases.values())
+
+    owners = Counter(key for _, _, aliases in read_entities() for key in set(map(_alias_key, aliases)))
+    shared = {key for key, count in owners.items() if count > 1}
+    names: set[str] = set()
+    for entity_id, entity, aliases in read_entities():
+        _check_namespace(scope, entity.string(12))
+        problem = _find_problem(entity, aliases, shared)
+        if problem:
+            scope.withhold("disabled entity", f"entity/id/{entity_id}", f"it is imported as disabled: {problem}")
+        # The first owner of a shared alias gets it, so that a login with that name is rejected.
+        own = [alias for alias in aliases if owners.pop(_alias_key(alias), None)]
+        item = {
+            "id": entity_id,
+            "name": _usable_name(scope, "entity", entity_id, entity.string(3), names),
+            "metadata": entity.string_map(4),
+            "policies": _policies(scope, "entity", entity_id, entity.strings(8)),
+            "disabled": entity.flag(11) or bool(problem),
+            "aliases": [_alias(scope, alias) for alias in own],
+            "groups": groups_of.get(entity_id, []),
+            "merged": entity.strings(7),
+            "totp_secrets": list(mfa.totp_secrets(scope, entity_id, entity.messages(10))),
+            **_times(scope, entity, 5, 6),
+        }
+        yield f"entity/id/{entity_id}", item
+
+
+def _find_problem(entity: Message, aliases: list[Message], shared: set[tuple[str, str]]) -> str:
+    """Return why an entity cannot be carried over exactly, or ""."""
+    try:
+        entity.reject_unknown(*range(1, 13))
+        for alias in aliases:
+            alias.reject_unknown(*range(1, 15))
+    except Unsupported as error:
+        return str(error)
+    keys = set(map(_alias_key, aliases))
+    if not shared.isdisjoint(keys):
+        return "another entity has one of its aliases: merge the entities, then enable the result"
+    if len({accessor for accessor, _ in keys}) < len(keys):
+        return "it has several aliases in one auth method: move or delete all but one, then enable it"
+    return ""
+
+
+def _check_namespace(scope: Scope, namespace_id: str) -> None:
+    if namespace_id not in ("", scope.namespace.id):
+        raise Unsupported("it has entities or groups of other namespaces, so logins and their tokens are withheld")
+
+
+def _alias_key(alias: Message) -> tuple[str, str]:
+    return alias.string(4), alias.string(7)
+
+
+def _alias(scope: Scope, alias: Message) -> dict[str, Any]:
+    return {
+        "id": alias.string(1),
+        "mount_accessor": alias.string(4),
+        "name": alias.string(7),
+        "metadata": alias.string_map(6),
+        "custom_metadata": alias.string_map(12),
+        **_times(scope, alias, 8, 9),
+    }
+
+
+def _times(scope: Scope, message: Message, created: int, updated: int) -> dict[str, int]:
+    fields = {"created": created, "updated": updated}
+    return {name: int((message.time(number) or scope.now).timestamp()) for name, number in fields.items()}
+
+
+def _usable_name(scope: Scope, kind: str, object_id: str, name: str, taken: set[str]) -> str:
+    """Return the name of an entity or a group, or a replacement if the cluster would reject it, and reserve it."""
+    is_valid = name.isprintable() and "/" not in name and name not in ("", ".", "..")
+    if not is_valid or len(name.encode()) > _NAME_BYTES_MAX or name.lower() in taken:
+        reason = 'a name must be unique ignoring case, and must not contain "/"'
+        scope.note(kind, f"{kind}/id/{object_id}", f"renamed from {name!r} to {kind}_{object_id}: {reason}")
+        name = f"{kind}_{object_id}"
+    taken.add(name.lower())
+    return name
+
+
+def _policies(scope: Scope, kind: str, object_id: str, policies: Iterable[str]) -> list[str]:
+    names = [name.strip().lower() for name in policies]
+    if "root" in names:
+        scope.leave_out(f"{kind} policy", f"{kind}/id/{object_id}", "only a token can have the root policy")
+    return [name for name in names if name != "root"]

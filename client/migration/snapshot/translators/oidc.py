@@ -1,0 +1,95 @@
+"""Identity tokens and the OIDC provider: keys, roles, scopes, assignments, clients and providers.
+
+The scope is the identity mount. An object that fails also fails those that refer to it, so nothing becomes more open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from holdfast.client.migration.snapshot.fields import Fields, parse_time
+from holdfast.client.migration.snapshot.scope import Scope, Step
+
+_CONFIG = "oidc_tokens/config/"
+_PUBLIC_KEYS = "oidc_tokens/public_keys/"
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield the OIDC objects, each kind after those that it refers to."""
+    issuer = (scope.records.optional_json(_CONFIG) or {}).get("issuer")
+    if issuer:
+        yield scope.step("OIDC issuer", "oidc/config", "oidc/config", {"issuer": issuer})
+    elif any(scope.records.names("oidc_tokens/roles/")) or any(scope.records.names("oidc_provider/client/")):
+        text = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
+        scope.note("OIDC issuer", "oidc/config", text)
+    yield from _translate(scope, "key", "oidc_tokens/named_keys/", "import/oidc/key/", partial(_key, scope))
+    yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", _role)
+    yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/", _scope)
+    yield from _translate(scope, "assignment", "oidc_provider/assignment/", "oidc/assignment/", _assignment)
+    yield from _translate(scope, "client", "oidc_provider/client/", "import/oidc/client/", _client)
+    yield from _translate(scope, "provider", "oidc_provider/provider/", "oidc/provider/", _provider)
+    for kind in ("key", "provider"):  # the built-in objects allow every client
+        if scope.has_failed(f"OIDC {kind}", f"oidc/{kind}/default"):
+            closed: dict[str, Any] = {"allowed_client_ids": []}
+            yield scope.step(f"OIDC {kind}", "", f"oidc/{kind}/default", closed, restriction=True, counted=False)
+    scope.records.ignore(_PUBLIC_KEYS)
+
+
+def _translate(scope: Scope, kind: str, prefix: str, path: str, convert: Callable[[Fields], Any]) -> Iterator[Step]:
+    for name in scope.records.names(prefix):
+        with scope.translating(f"OIDC {kind}", f"oidc/{kind}/{name}"):
+            fields = Fields(scope.records.json(prefix + name))
+            convert(fields)
+            is_unused_default_key = (kind, name) == ("key", "default") and _is_unused(fields.parameters)
+            if (kind, name) != ("assignment", "allow_all") and not is_unused_default_key:
+                yield scope.step(f"OIDC {kind}", f"oidc/{kind}/{name}", path + name, fields.finish())
+
+
+def _is_unused(key: dict[str, Any]) -> bool:
+    """Return whether the default key has no key pair yet and the default settings, as in a new cluster."""
+    settings = [key.get(name) for name in ("algorithm", "rotation_period", "verification_ttl", "allowed_client_ids")]
+    return "signing_key" not in key and settings == ["RS256", 86_400, 86_400, ["*"]]
+
+
+def _key(scope: Scope, fields: Fields) -> None:
+    fields.copy("allowed_client_ids", "signing_key", "next_signing_key").seconds("rotation_period", "verification_ttl")
+    key = fields.parameters
+    key["algorithm"] = fields.take("signing_algorithm")
+    key["next_rotation"] = int((parse_time(fields.take("next_rotation")) or scope.now).timestamp())
+    expirations = {entry["key_id"]: parse_time(entry["expire_at"]) for entry in fields.take("key_ring", [])}
+    key["retired_keys"] = [
+        {"key": scope.records.json(_PUBLIC_KEYS + key_id), "expire_time": int(expires.timestamp())}
+        for key_id, expires in expirations.items()
+        if expires is not None and expires > scope.now and _PUBLIC_KEYS + key_id in scope.records
+    ]
+    # After a change of the algorithm, Vault still has key pairs for the previous one. The cluster generates new ones.
+    for name in ("signing_key", "next_signing_key"):
+        if name in key and key[name]["alg"] != key["algorithm"]:
+            public = scope.records.json(_PUBLIC_KEYS + key.pop(name)["kid"])
+            expire_time = int(scope.now.timestamp()) + key["verification_ttl"]
+            key["retired_keys"].append({"key": public, "expire_time": expire_time})
+
+
+def _role(fields: Fields) -> None:
+    fields.copy("key", "template", "client_id").seconds(ttl="token_ttl")
+
+
+def _scope(fields: Fields) -> None:
+    fields.copy("template", "description")
+
+
+def _assignment(fields: Fields) -> None:
+    fields.copy("entity_ids", "group_ids")
+
+
+def _client(fields: Fields) -> None:
+    fields.copy("client_id", "client_secret", "key", "redirect_uris", "assignments")
+    fields.seconds("id_token_ttl", "access_token_ttl").ignore("name", "namespace_id")
+    fields.parameters["client_type"] = ("confidential", "public")[fields.take("type", 0)]
+
+
+def _provider(fields: Fields) -> None:
+    fields.copy("issuer", "scopes_supported")
+    fields.parameters["allowed_client_ids"] = fields.take("allowed_client_ids", [])
