@@ -159,7 +159,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     ),
     "auth/userpass": (
         _ALIAS_METADATA,
-        Rejected("password_hash", "bcrypt hashes cannot be imported, so send the password"),
+        Rejected("password_hash", "only a snapshot import accepts bcrypt hashes, so send the password"),
     ),
     "aws": (
         *_ROOT_ROTATION,

@@ -147,6 +147,10 @@ def _fill_stored(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> No
     }
     _log_in(vault, "approle/login", held["approle"]["limited"])
     _write(vault, "approle/role/web/secret-id/destroy", secret_id=held["approle"]["destroyed"]["secret_id"])
+    accessors = f"sys/raw/auth/{vault.read('sys/auth')['old-approle/']['uuid']}/accessor/"
+    before = set(vault.list(accessors))
+    held["approle"]["half destroyed"] = credentials("web")  # Vault deletes the accessor first
+    vault.call("DELETE", accessors + (set(vault.list(accessors)) - before).pop())
     for name in ("ada", "locked"):
         _write(vault, f"userpass/users/{name}", password=PASSWORD, **TOKEN)
     for _ in range(5):
@@ -315,7 +319,8 @@ class TestAuthMethods:
         assert actual["expiration_time"][:19] == expected["expiration_time"][:19]
         assert [_log_in(cluster, "approle/login", limited).ok for _ in range(3)] == [True, True, False]
         accepted = {name: _log_in(cluster, "approle/login", body).ok for name, body in held["approle"].items()}
-        assert accepted == {"limited": False, "elsewhere": False, "destroyed": False, "local": True}
+        assert [name for name in accepted if accepted[name]] == ["local"]
+        assert not _log_in(vault, "approle/login", held["approle"]["half destroyed"]).ok
 
     def test_an_imported_role_issues_new_secret_ids(self, cluster: Api, held: Any) -> None:
         created = _write(cluster, "approle/role/local/secret-id")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 from collections.abc import Iterator
 from typing import Any
@@ -43,7 +44,8 @@ def _role(fields: Fields) -> dict[str, Any]:
 
 
 def _secret_ids(scope: Scope, role: str, records: Records) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the role's secret IDs that have not expired."""
+    """Yield the role's secret IDs that Vault would accept: it rejects one that has expired or lacks its accessor."""
+    salt = scope.records.read("salt")
     for digest in records.names():
         stored = records.json(digest)
         name = f"{role} (accessor {stored.get('secret_id_accessor')})"
@@ -52,5 +54,7 @@ def _secret_ids(scope: Scope, role: str, records: Records) -> Iterator[tuple[str
             fields.copy("metadata", "cidr_list", accessor="secret_id_accessor", token_bound_cidrs="token_cidr_list")  # noqa: S106
             uses = min(filter(None, (fields.take("secret_id_num_uses"), fields.take("SecretIDNumUses"))), default=0)
             item = {"hmac": digest, "num_uses": uses, **fields.ignore("secret_id_ttl").finish()}
-            if "expiration_time" not in item or item["expiration_time"] > scope.now.timestamp():
+            index = hashlib.sha256(salt + item["accessor"].encode()).hexdigest()
+            has_accessor = any(f"{prefix}/{index}" in scope.records for prefix in ("accessor", "accessor_local"))
+            if has_accessor and ("expiration_time" not in item or item["expiration_time"] > scope.now.timestamp()):
                 yield name, item

@@ -57,7 +57,7 @@ def prerequisite(scope: Scope, kind: str, name: str) -> Iterator[None]:
     with scope.translating(kind, name, restriction=True):
         yield
     if scope.has_failed(kind, name):
-        raise _MissingPrerequisite(f"the {kind} {name}")
+        raise _MissingPrerequisite(f"the {kind} at {name}")
 
 
 def require_batches(scope: Scope, kind: str, path: str, field: str, items: Iterable[tuple[str, Any]]) -> Iterator[Step]:
