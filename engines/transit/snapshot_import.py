@@ -13,7 +13,10 @@ from holdfast.engines.transit.keyring import BackupEvent
 from holdfast.proto.errors import InvalidArgument
 
 _BACKUP = Text(
-    "The key and all its versions, in the format of backup/<name>.", bytes_max=2**24, required=True, secret=True
+    "The key with all or some of its versions, in the format of backup/<name>.",
+    bytes_max=2**20,
+    required=True,
+    secret=True,
 )
 _RESTORE_INFO = Object(
     "The last restore of the key in Vault, if any.",
@@ -25,14 +28,19 @@ _RESTORE_INFO = Object(
 
 
 async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """Store a key with all its versions and settings, replacing any key with the same name."""
+    """Store a key, or add versions to it. Its settings are those that were sent with its latest version."""
     name, restore_info = ctx.fields["name"], ctx.data["restore_info"]
     _, key, secrets = await ctx.compute(decode_backup, ctx.data["backup"], new_id(ctx))
     if restore_info is not None:
         key = msgspec.structs.replace(key, restored=BackupEvent(**restore_info))
     before = await store.find(view, name)
-    if before is not None:  # the same id overwrites the material of an interrupted import in place
-        key = msgspec.structs.replace(key, id=before.id)
+    if before is not None:
+        key = msgspec.structs.replace(
+            before if before.latest > key.latest else key,
+            id=before.id,
+            versions=dict(sorted((before.versions | key.versions).items())),
+            min_available=min(before.min_available, key.min_available),
+        )
     store.save(view, name, before, key, secrets)
     return Response()
 

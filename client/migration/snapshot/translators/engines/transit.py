@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.client.migration.snapshot.fields import Fields, parse_time
-from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Scope, Step
 from holdfast.client.migration.snapshot.translators.engines.objects import translate_config
 from holdfast.common import json_codec
 
@@ -70,13 +70,30 @@ def _translate_key(scope: Scope, name: str) -> Iterator[Step]:
     policy["min_decryption_version"] = max(1, stored.take("min_decryption_version", 1))
     versions = dict(enumerate(archive, policy["min_available_version"]))
     versions |= {int(number): entry for number, entry in stored.take("keys", {}).items()}
-    policy["keys"] = {str(number): _convert_version(entry) for number, entry in versions.items() if number}
     restore_info = stored.take("restore_info")
     stored.ignore("archive_version", "archive_min_version").finish()
-    backup = json_codec.dumps({"policy": policy, "archived_keys": {"keys": []}})
-    data = {"backup": base64.b64encode(backup.encode()).decode(), "restore_info": restore_info}
     path = "import/wrapping-key" if name == _WRAPPING_KEY else f"import/keys/{name}"
-    yield scope.step(_KIND, name, path, data, concurrent=True)
+    parts = list(_split_key(policy, versions))
+    for position, part in enumerate(parts):
+        backup = json_codec.dumps({"policy": part, "archived_keys": {"keys": []}})
+        data = {"backup": base64.b64encode(backup.encode()).decode(), "restore_info": restore_info}
+        yield scope.step(_KIND, name, path, data, counted=not position, concurrent=len(parts) == 1)
+        if scope.has_failed(_KIND, name):
+            return
+
+
+def _split_key(policy: Mapping[str, Any], versions: Mapping[int, Any]) -> Iterator[dict[str, Any]]:
+    """Yield a key in parts that fit into a request. The newest is first, so an old version never becomes the latest."""
+    oldest = max(1, policy["min_available_version"])
+    part, entries, size = dict(policy), dict[str, Any](), 0
+    for number in range(policy["latest_version"], oldest - 1, -1):
+        entry = entries[str(number)] = _convert_version(versions[number])
+        size += len(json_codec.dumps(entry))
+        if size > BATCH_BYTES_MAX and number > oldest:
+            yield {**part, "keys": entries, "min_available_version": number}
+            part |= {"latest_version": number - 1, "min_decryption_version": 1, "min_encryption_version": 0}
+            entries, size = {}, 0
+    yield {**part, "keys": entries}
 
 
 def _convert_version(entry: Mapping[str, Any]) -> dict[str, Any]:
