@@ -1,6 +1,10 @@
 """The engines that the build brings conform to the plug-in contract."""
 
+import asyncio
+import contextlib
+import dataclasses
 from collections.abc import Callable
+from typing import Any
 
 import pytest
 from support import core_samples, samples
@@ -17,7 +21,12 @@ from support.totp_samples import TOTP
 from support.transform_samples import TRANSFORM
 from support.transit_samples import TRANSIT
 
-from holdfast.core.plugin.conformance import Conformance
+from holdfast.core.mounts.openapi import Mounted, document
+from holdfast.core.plugin import Operation
+from holdfast.core.plugin.conformance import Conformance, Sample
+from holdfast.core.plugin.conformance.memory import MemoryView
+from holdfast.core.plugin.conformance.trial import LATER, Trial
+from holdfast.proto.errors import HoldfastError
 
 KITS = {
     "kv": samples.KV,
@@ -73,3 +82,47 @@ async def test_everything_that_a_node_mounts_is_declared_as_the_contract_says() 
     for engine in {id(mount.engine): mount.engine for mount in mounts}.values():
         for check in Conformance(lambda engine=engine: engine, []).declaration_checks:
             check()
+
+
+_WITHOUT_FORMS = {
+    *("kv", "kv-without-versions", "cubbyhole", "leasing", "totp"),
+    *("mounts", "policies", "catalog", "locked-users", "network-rules", "quotas"),
+}
+
+
+async def _save_unchanged(trial: Trial, view: MemoryView, path: str) -> list[dict[str, Any]]:
+    """Save an object as the web UI's generated form does, and return it before and after, without its timestamps."""
+    engine = trial.factory()
+    spec, update, _ = trial.match(engine, Sample("update", path))
+    paths = document([Mounted("mount/", engine.type, [spec])], version="")["paths"]
+    is_partial = next(item["post"] for item in paths.values() if "post" in item)["x-holdfast-partial-update"]
+    resent = () if is_partial else [name for name, one in update.fields.items() if not (one.deprecated or one.secret)]
+
+    async def send(operation: str, data: dict[str, Any]) -> dict[str, Any]:
+        return (await trial.evaluate(engine, Sample(operation, path, data), view, 0, LATER)).data or {}
+
+    before = await send("read", {})
+    await send("update", {name: before[name] for name in resent if before.get(name) is not None})
+    return [
+        {name: value for name, value in stored.items() if not name.endswith(("_time", "updated"))}
+        for stored in (before, await send("read", {}))
+    ]
+
+
+@pytest.mark.parametrize("name", sorted(KITS.keys() - _WITHOUT_FORMS))
+def test_saving_an_unchanged_generated_form_changes_no_value(name: str) -> None:
+    """The form omits unchanged values from a partial update, and sends them again with any other write."""
+    trial = KITS[name]._trial
+    engine, saved = trial.factory(), 0
+    for count, sample in enumerate(trial.samples, 1):
+        if sample.refused or sample.operation not in ("create", "update"):
+            continue
+        read = trial.match(engine, sample)[0].operations.get(Operation.READ)
+        if read is None or read.writes:
+            continue
+        view = dataclasses.replace(trial, samples=trial.samples[:count]).run().view
+        with contextlib.suppress(HoldfastError):  # the user sees a rejection; only a silent change is a fault
+            before, after = asyncio.run(_save_unchanged(trial, view, sample.path))
+            assert after == before, sample.path
+            saved += 1
+    assert saved
