@@ -1,6 +1,6 @@
 import { Menu, Moon, Sun } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Button, Icon } from "../components";
 import { useStore } from "../lib/store";
 import { Link, useLocation } from "./router";
@@ -31,7 +31,7 @@ interface ShellProps {
 
 /** The top bar and the navigation around a screen. `start` and `end` are the controls in the top bar. */
 export function Shell({ sections, start, end, children }: ShellProps) {
-  const { path } = useLocation();
+  const { path, query } = useLocation();
   const [menuOpen, setMenuOpen] = useState(false);
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
@@ -39,6 +39,12 @@ export function Shell({ sections, start, end, children }: ShellProps) {
     scrollTo(0, 0);
     if (!main.current?.contains(document.activeElement)) main.current?.focus({ preventScroll: true });
   }, [path]);
+  useEffect(() => {
+    // A link that changes only the query can replace the view that had the focus.
+    if (document.activeElement !== document.body) return;
+    scrollTo(0, 0);
+    main.current?.focus({ preventScroll: true });
+  }, [query]);
   return (
     <div class="shell">
       <header class="topbar">

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
-import { Link, type Query } from "../app/router";
+import { href, Link, type Query } from "../app/router";
 
 export interface Crumb {
   label: string;
@@ -34,7 +34,7 @@ export function Page({ title, description, crumbs, badges, actions, children }: 
         {crumbs && crumbs.length > 0 && (
           <nav class="crumbs" aria-label="Breadcrumb">
             {crumbs.map(({ label, to, query }) => (
-              <Link key={to} to={to} query={query}>
+              <Link key={href(to, query)} to={to} query={query}>
                 {label}
               </Link>
             ))}

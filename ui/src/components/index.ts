@@ -1,4 +1,5 @@
 export * from "./Button";
+export * from "./Composites";
 export * from "./Dialog";
 export * from "./Display";
 export * from "./Form";

@@ -1,0 +1,137 @@
+"""Audit search, and the analyses of a leaked token, a path and a draft policy."""
+
+import csv
+import io
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import expect
+from support.browser import Api, Ui
+from support.running import Running, running_cluster
+
+POLICY = """path "ledger/data/*" {
+  capabilities = ["read"]
+}
+"""
+FORMULA = '=HYPERLINK("a"),<b>x'
+
+
+@pytest.fixture(scope="module")
+def leaked(api: Api, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """A token that has read two secrets and was denied two requests, while a file audit device was enabled."""
+    options = {"file_path": f"{tmp_path_factory.mktemp('audit')}/{{node_id}}.log"}
+    api.write("sys/audit/searched", {"type": "file", "options": options})
+    api.write("sys/mounts/ledger", {"type": "kv", "options": {"version": "2"}})
+    token = api.create_token("ledger-reader", POLICY, display_name="ledger-app")
+    for name in ("db", "db", "db", "stripe"):
+        api.write(f"ledger/data/{name}", {"data": {"key": "value"}})
+        api.read(f"ledger/data/{name}", token=token)
+    assert api.send("DELETE", "ledger/data/db", token=token).status == 403
+    assert api.send("GET", FORMULA, token=token).status == 403
+    yield token
+    api.delete("sys/audit/searched")
+
+
+@pytest.mark.usefixtures("running")  # for its fork server
+def test_a_cluster_without_a_file_device_says_how_to_enable_one(ui: Ui) -> None:
+    with running_cluster(1) as single:
+        ui.open("/audit", token=single.token, node=single.cluster.nodes[0])
+        ui.expect_text("No file audit device is enabled")
+        ui.check("audit-no-device")
+
+
+def test_a_token_without_sudo_is_told_that_it_is_denied(ui: Ui, api: Api) -> None:
+    ui.open("/audit", token=api.create_token("no-sudo", 'path "sys/audit-search" { capabilities = ["update"] }'))
+    ui.expect_text("You do not have access")
+
+
+@pytest.mark.usefixtures("leaked")
+def test_filters_the_chart_and_an_entry_lead_to_the_denying_policy(ui: Ui) -> None:
+    page = ui.open("/audit?start=15m")
+    ui.fill("Path", "ledger/data/*")
+    ui.click("Search")
+    rows = page.get_by_role("table", name="Audit entries").locator("tbody tr")
+    expect(rows).to_have_count(9)
+    expect(page.locator(".legend > span")).to_contain_text(["8 success", "1 denied", "0 error"])
+    ui.check("audit", dark=True)
+
+    page.get_by_role("slider").press("Home")  # a period before the device was enabled, or before this test's requests
+    page.keyboard.press("Enter")
+    ui.expect_text("No request matches")
+    page.go_back()
+    page.get_by_label("Outcome", exact=True).select_option("denied")
+    ui.click("Search")
+    expect(rows).to_have_count(1)
+    ui.click("delete ledger/data/db")
+    page.get_by_text("Log entries").click()
+    expect(page.get_by_role("dialog").locator("pre").last).to_contain_text('"type": "response"')
+    ui.check("audit-entry")
+    ui.click("Why denied")
+    expect(page.get_by_role("link", name="ledger-reader, line 1")).to_be_visible()
+
+
+@pytest.mark.usefixtures("leaked")
+def test_text_stays_text_on_the_screen_and_in_the_export(ui: Ui) -> None:
+    page = ui.open("/audit?outcome=denied&display_name=token-ledger-app")
+    ui.expect_text(FORMULA)
+    with page.expect_download() as download:
+        ui.click("Export CSV")
+    assert download.value.suggested_filename == "audit.csv"
+    rows = csv.DictReader(io.StringIO(download.value.path().read_text("utf-8-sig")))
+    assert [row["path"] for row in rows] == [f"'{FORMULA}", "ledger/data/db"]
+
+
+@pytest.mark.usefixtures("leaked")
+def test_a_node_that_cannot_be_searched_is_named(ui: Ui, running: Running) -> None:
+    leader = running.cluster.wait_serving()
+    follower = next(node for node in running.cluster.nodes if node is not leader)
+    with running.client(follower.api_address) as client:
+        client.sys.seal()
+    try:
+        page = ui.open("/audit?start=15m", node=leader)
+        expect(page.get_by_role("status").filter(has_text="The result is incomplete")).to_contain_text(follower.node_id)
+        ui.check("audit-gap")
+        with page.expect_download() as download:
+            ui.click("Export CSV")
+        assert download.value.suggested_filename == "audit-incomplete.csv"
+    finally:
+        running.unseal(follower)
+
+
+@pytest.mark.usefixtures("leaked")
+def test_a_draft_shows_the_requests_that_it_would_deny_before_it_is_saved(ui: Ui, api: Api) -> None:
+    page = ui.open("/policies/view/ledger-reader")
+    ui.fill("Policy", POLICY.replace("*", "db"))
+    ui.click("Preview the effect")
+    rows = page.get_by_role("table", name="Changed requests").locator("tbody tr")
+    expect(rows).to_have_count(1)
+    expect(rows).to_contain_text("Newly deniedread ledger/data/stripe")
+    ui.check("policy-impact")
+    assert api.read("sys/policies/acl/ledger-reader")["policy"] == POLICY
+
+
+@pytest.mark.usefixtures("leaked")
+def test_who_has_access_lists_the_policy_and_its_token(ui: Ui) -> None:
+    page = ui.open("/policies/who?path=ledger/data/db")
+    expect(page.get_by_role("table", name="Policies")).to_contain_text("ledger-reader")
+    expect(page.get_by_role("table", name="Tokens")).to_contain_text("token-ledger-app")
+    ui.check("who-has-access")
+
+
+def test_a_leaked_token_is_investigated_and_revoked(ui: Ui, api: Api, leaked: str) -> None:
+    token = api.create_token("ledger-leaked", POLICY, display_name="ci")
+    api.read("ledger/data/stripe", token=token)
+    page = ui.open("/audit/token")
+    ui.fill("Token", token)
+    ui.click("Investigate")
+    reads = page.get_by_role("table", name="Paths read").locator("tbody code")
+    expect(reads).to_have_text(["ledger/data/stripe"])
+    expect(page.get_by_role("table", name="Rules")).to_contain_text("ledger/data/*")
+    ui.check("audit-token")
+    ui.click("Revoke")
+    ui.expect_text("Revoke this token?")
+    ui.click("Revoke")
+    ui.expect_text("Known from the audit log")
+    expect(reads).to_have_text(["ledger/data/stripe"])
+    assert api.send("GET", "ledger/data/stripe", token=token).status == 403
+    assert api.send("GET", "auth/token/lookup-self", token=leaked).status == 200

@@ -1,0 +1,128 @@
+"""The Cluster screens: members, a sealed node, a lost quorum, replication and snapshots."""
+
+import re
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+from support.browser import Api, Ui
+from support.running import Running, configured, eventually, running_cluster
+
+
+def topology_node(page: Page, node_id: str) -> Locator:
+    return page.locator(".topology-node").filter(has_text=node_id)
+
+
+def stat(page: Page, label: str) -> Locator:
+    return page.locator(".stat").filter(has=page.get_by_text(label, exact=True))
+
+
+def wait_for_polls(ui: Ui, count: int) -> None:
+    for _ in range(count):
+        with ui.page.expect_response("**/v1/sys/seal-status"):
+            pass
+
+
+def test_the_topology_shows_the_leader_and_a_follower_that_is_sealed(ui: Ui, running: Running) -> None:
+    leader = running.cluster.wait_serving()
+    follower = next(node for node in running.cluster.nodes if node is not leader)
+    page = ui.open("/cluster", node=follower)
+    expect(topology_node(page, leader.node_id)).to_contain_text("Leader")
+    expect(page.locator(".topology-node").filter(has_text="Unsealed")).to_have_count(3)
+    expect(stat(page, "Failure tolerance")).to_contain_text("1")
+    ui.check("cluster", dark=True)
+
+    ui.click("Seal this node")
+    assert not running.seal_status(follower).sealed
+    ui.fill(f"Type {follower.node_id} to confirm", follower.node_id)
+    try:
+        ui.click("Seal this node")
+        ui.expect_text("An operator sealed it")
+        ui.open("/cluster", token="", node=follower)
+        expect(topology_node(page, follower.node_id)).to_contain_text("Sealed")
+        expect(stat(page, "Leader")).to_contain_text(leader.node_id)
+        ui.check("cluster-sealed")
+        ui.open("/cluster", node=leader)
+        expect(topology_node(page, follower.node_id)).to_contain_text("Sealed")
+    finally:
+        running.unseal(follower)
+
+
+def test_polling_sends_no_limited_token_and_does_not_count_as_activity(ui: Ui, api: Api) -> None:
+    token = api.create_token("cluster-viewer", 'path "sys/ha-status" { capabilities = ["read"] }', num_uses=20)
+    page = ui.open("/login", token="")
+    ui.fill("Token", token)
+    ui.click("Log in")
+    ui.expect_text("Your token has a use limit")
+    tokens_sent: list[str] = []
+    page.goto(f"{page.url.partition('/ui/')[0]}/ui/cluster")
+    page.on("request", lambda request: tokens_sent.extend(filter(None, [request.headers.get("x-vault-token")])))
+    ui.expect_text("More details need a token without a use limit")
+    read_activity = "sessionStorage.getItem('holdfast.activity')"
+    active_at, uses = page.evaluate(read_activity), api.write("auth/token/lookup", {"token": token})["num_uses"]
+    wait_for_polls(ui, 2)
+    assert active_at
+    assert page.evaluate(read_activity) == active_at
+    assert api.write("auth/token/lookup", {"token": token})["num_uses"] == uses
+    assert not tokens_sent
+
+
+@pytest.mark.usefixtures("running")  # for its fork server
+def test_a_partitioned_node_counts_down_to_its_seal(ui: Ui) -> None:
+    with running_cluster(2, configured(seal={"quorum_loss_grace": "1h"})) as pair:
+        survivor, lost = pair.cluster.nodes
+        page = ui.open("/cluster", token=pair.token, node=survivor)
+        expect(stat(page, "Quorum")).to_contain_text("Healthy")
+        lost.kill()
+        expect(page.get_by_role("timer")).to_contain_text(re.compile(r"It seals itself in 5\dm"))
+        expect(topology_node(page, lost.node_id)).to_contain_text("Unreachable")
+        expect(stat(page, "Quorum")).to_contain_text("1 of 2 voters connected")
+        ui.check("cluster-partitioned", dark=True)
+        survivor.kill()
+        ui.expect_text("This is the last known state")
+
+
+def test_replication_shows_lag_on_the_primary_and_readiness_on_the_secondary(ui: Ui, api: Api) -> None:
+    page = ui.open("/cluster/replication")
+    expect(page.get_by_text("Not enabled")).to_have_count(2)
+    api.write("sys/replication/dr/primary/enable")
+    try:
+        with running_cluster(1) as secondary:
+            token = api.write("sys/replication/dr/primary/secondary-token", {"id": "backup"})["token"]
+            with secondary.client() as client:
+                client.logical.write("sys/replication/dr/secondary/enable", {"token": token})
+
+            def is_ready() -> bool:
+                with secondary.client() as client:
+                    return bool((client.logical.read("sys/replication/dr/status").data or {}).get("whole"))
+
+            node = secondary.cluster.nodes[0]
+            eventually(is_ready, "the secondary passes its readiness check")
+            page.reload()
+            expect(stat(page, "Secondaries following").first).to_contain_text("1 of 1")
+            expect(page.get_by_role("row", name="backup")).to_contain_text(re.compile(r"\d+ ?m?s"))
+            ui.check("replication-primary")
+            ui.open("/cluster/replication", token="", node=node)
+            expect(stat(page, "Readiness")).to_contain_text("Ready to promote")
+            ui.check("replication-secondary")
+    finally:
+        api.write("sys/replication/dr/primary/disable")
+
+
+@pytest.mark.usefixtures("running")
+def test_a_downloaded_snapshot_restores_the_cluster_after_confirmation(ui: Ui, tmp_path: Path) -> None:
+    schedule = {"target": str(tmp_path / "snapshots"), "interval": "1h", "keep": 24}
+    with running_cluster(1, configured(snapshots=schedule)) as single, single.client() as client:
+        page = ui.open("/cluster/snapshots", token=single.token, node=single.cluster.nodes[0])
+        expect(stat(page, "Retained")).to_contain_text("of 24")
+        ui.check("snapshots")
+        with page.expect_download() as download:
+            ui.click("Download a snapshot")
+        client.logical.write("sys/policies/acl/later", {"policy": 'path "a" { capabilities = ["read"] }'})
+        ui.click("Restore a snapshot")
+        page.get_by_label("Snapshot file").set_input_files(download.value.path())
+        ui.fill("Type restore to confirm", "restore")
+        ui.check("snapshot-restore")
+        ui.click("Restore")
+        ui.expect_text("Restored the snapshot")
+        assert "later" not in (client.logical.list("sys/policies/acl").data or {})["keys"]

@@ -1,0 +1,169 @@
+"""Enabling and tuning mounts, and the forms that are generated from the OpenAPI document."""
+
+from typing import Any
+
+import pytest
+from playwright.sync_api import expect
+from support.browser import Api, Ui
+
+
+def test_an_engine_is_enabled_tuned_and_disabled(ui: Ui, api: Api) -> None:
+    page = ui.open("/engines")
+    ui.check("engines")
+    ui.click("Enable secrets engine")
+    page.get_by_role("radio", name="TOTP").check()
+    ui.fill("Path", "team/codes")
+    ui.check("engine-enable")
+    ui.click("Enable")
+    ui.click("Tuning")
+    ui.fill("Max lease TTL", "2h")
+    ui.check("engine-tuning")
+    ui.click("Save")
+    ui.expect_text("Saved sys/mounts/team/codes/tune")
+    config = api.read("sys/mounts")["team/codes/"]["config"]
+    assert (config["max_lease_ttl"], config["default_lease_ttl"]) == (7200, 0)  # the default was shown, but not sent
+
+    ui.click("Disable")
+    expect(page.get_by_role("dialog").get_by_role("button", name="Disable")).to_be_disabled()
+    ui.fill("Type team/codes to confirm", "team/codes")
+    ui.click("Disable")
+    ui.expect_text("Disabled team/codes/")
+    assert "team/codes/" not in api.read("sys/mounts")
+
+
+def test_a_role_is_created_used_and_deleted_and_its_secret_id_is_masked(ui: Ui, api: Api) -> None:
+    api.write("sys/auth/machines", {"type": "approle"})
+    page = ui.open("/auth-methods")
+    ui.check("auth-methods")
+    ui.click("auth/machines/")
+    ui.expect_text("Nothing here yet")
+    ui.click("Create")
+    ui.fill("Name", "web")
+    ui.fill("Token policies", "app\nops")
+    ui.check("role-create")
+    ui.click("Create")
+    ui.expect_text("Saved auth/machines/role/web")
+    assert api.read("auth/machines/role/web")["token_policies"] == ["app", "ops"]
+    ui.check("role")
+
+    ui.click("Generate a secret ID")
+    with page.expect_response("**/role/web/secret-id") as response:
+        ui.click("Send request")
+    secret_id = response.value.json()["data"]["secret_id"]
+    expect(page.get_by_role("button", name="Reveal Secret ID")).to_be_visible()
+    assert secret_id not in page.content()
+    ui.check("role-operation")
+    ui.click("Reveal Secret ID")
+    ui.expect_text(secret_id)
+    page.keyboard.press("Escape")
+
+    ui.open("/auth-methods/machines?action=create")
+    ui.fill("Name", "web")
+    ui.click("Create")
+    ui.expect_text("auth/machines/role/web already exists")
+    ui.open("/auth-methods/machines?item=web")
+    ui.click("Delete")
+    assert api.send("GET", "auth/machines/role/web").status == 200
+    ui.click("Delete")
+    ui.expect_text("Nothing here yet")
+
+
+DATABASE = {
+    "plugin_name": "postgresql-database-plugin",
+    "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/app",
+    "username": "admin",
+    "password": "secret",
+    "allowed_roles": ["a"],
+    "verify_connection": False,
+}
+SSH_ROLE = {"key_type": "ca", "allow_user_certificates": True, "ttl": 90, "default_extensions": {"permit-pty": ""}}
+PKI_ROLE = {"allowed_domains": ["a.example"], "key_type": "ec", "server_flag": False, "not_before_duration": 61}
+APP_ROLE = {"token_policies": ["a"], "secret_id_num_uses": 3, "token_bound_cidrs": ["10.0.0.0/8"]}
+DATABASE_ROLE = {"db_name": "app", "creation_statements": ["CREATE ROLE a,\n  b", " GRANT x "], "default_ttl": 61}
+
+
+@pytest.mark.parametrize(
+    ("kind", "collection", "stored", "label", "field", "concurrent"),
+    [
+        ("ssh", "roles", SSH_ROLE, "Max TTL", "max_ttl", {"allowed_users": "ann"}),  # a write replaces the role
+        ("pki", "roles", PKI_ROLE, "Max TTL", "max_ttl", {"allow_subdomains": True}),
+        ("approle", "role", APP_ROLE, "Secret ID TTL", "secret_id_ttl", {"token_num_uses": 5}),
+        ("database", "roles", DATABASE_ROLE, "Max TTL", "max_ttl", {"default_ttl": 62}),
+    ],
+)
+def test_editing_one_field_keeps_the_others_even_if_they_changed_meanwhile(
+    ui: Ui, api: Api, kind: str, collection: str, stored: dict[str, Any], label: str, field: str, concurrent: Any
+) -> None:
+    screen, table, prefix = ("auth-methods", "auth", "auth/") if kind == "approle" else ("engines", "mounts", "")
+    mount = f"edited-{kind}"
+    api.write(f"sys/{table}/{mount}", {"type": kind})
+    if kind == "database":
+        api.write(f"{mount}/config/app", DATABASE)
+    path = f"{prefix}{mount}/{collection}/one"
+    api.write(path, stored)
+    ui.open(f"/{screen}/{mount}?view={collection}&item=one&action=edit")
+    ui.fill(label, "3h")
+    api.write(path, stored | concurrent)
+    before = api.read(path)
+    ui.click("Save")
+    ui.expect_text(f"Saved {path}")
+    assert api.read(path) == before | {field: 3 * 3600}
+
+
+def test_a_write_only_value_is_masked_and_is_not_cleared_without_consent(ui: Ui, api: Api) -> None:
+    api.write("sys/auth/cloud", {"type": "aws"})
+    page = ui.open("/auth-methods/cloud?view=settings&setting=config/client")
+    ui.click("Configure")
+    ui.fill("Access key", "AKIAEXAMPLE")
+    ui.fill("Secret key", "very-secret")
+    expect(page.get_by_label("Secret key", exact=True)).to_have_attribute("type", "password")
+    ui.click("Save")
+    ui.expect_text("AKIAEXAMPLE")
+    ui.check("setting")
+
+    ui.click("Edit")
+    ui.fill("Access key", "AKIAOTHER")
+    ui.click("Save")
+    expect(page.get_by_label("Save without: Secret key")).to_be_focused()
+    assert api.read("auth/cloud/config/client")["access_key"] == "AKIAEXAMPLE"
+    ui.check("setting-edit")
+    ui.fill("Secret key", "other-secret")
+    ui.click("Save")
+    ui.expect_text("AKIAOTHER")
+
+
+def test_a_link_to_an_operation_sends_nothing_and_a_destructive_one_asks_first(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/linked", {"type": "transit"})
+    api.write("linked/keys/one")
+    ui.open("/engines/linked?view=operations")
+    ui.check("operations")
+    ui.fill("Filter operations", "wrapping")
+    ui.click("wrapping_key")  # a GET that creates a key
+    ui.expect_text("Send request")
+    ui.open("/engines/linked?view=operations&endpoint=keys/{name}/rotate&verb=write")
+    ui.fill("Name", "one")
+    ui.click("Send request")
+    ui.expect_text("Send this request?")
+    assert not [request for request in ui.requests if " linked/" in request and not request.endswith("keys/")]
+    ui.click("Send")
+    ui.expect_text("The request succeeded")
+    assert api.read("linked/keys/one")["latest_version"] == 2
+
+
+def test_a_narrow_policy_reaches_one_user_without_listing(ui: Ui, api: Api) -> None:
+    api.write("sys/auth/staff", {"type": "userpass"})
+    api.write("auth/staff/users/ann", {"password": "first", "token_policies": "a"})
+    rule = 'capabilities = ["read", "update"] allowed_parameters = { token_policies = [] }'
+    token = api.create_token("user-editor", f'path "auth/staff/users/ann" {{ {rule} }}')
+    page = ui.open("/auth-methods/staff", token=token)
+    ui.expect_text("You do not have access")
+    ui.check("collection-denied")
+    ui.fill("Open by name", "ann")
+    ui.click("Open")
+    ui.click("Edit")
+    ui.fill("Token policies", "b")
+    ui.click("Save")
+    ui.expect_text("Saved auth/staff/users/ann")
+    expect(page.get_by_role("button", name="Delete")).to_have_count(0)
+    login = api.request("POST", "auth/staff/login/ann", {"password": "first"})
+    assert login["auth"]["policies"] == ["b", "default"]

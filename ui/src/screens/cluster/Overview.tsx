@@ -1,0 +1,278 @@
+import { ArrowRightLeft, Lock, LockOpen } from "lucide";
+import type { ComponentChildren } from "preact";
+import { api, messageOf } from "../../api/client";
+import { useSession } from "../../app/session";
+import {
+  Alert,
+  Badge,
+  Card,
+  ConfirmButton,
+  Details,
+  ErrorState,
+  LinkButton,
+  Loading,
+  Page,
+  Stat,
+  Table,
+  Tabs,
+  Time,
+  toast,
+} from "../../components";
+import { formatCount, formatDuration } from "../../lib/format";
+import { capitalize } from "../../lib/text";
+import {
+  failureTolerance,
+  hasQuorum,
+  IN_ROOT,
+  type Member,
+  membersOf,
+  type NodeStatus,
+  roleOf,
+  stateOf,
+  useLeaderView,
+  useNodeStatus,
+} from "./status";
+import { Topology } from "./Topology";
+
+const TABS = [
+  { label: "Members", to: "/cluster" },
+  { label: "Replication", to: "/cluster/replication" },
+  { label: "Snapshots", to: "/cluster/snapshots" },
+];
+
+export function ClusterFrame({
+  tab,
+  actions,
+  children,
+}: {
+  tab: string;
+  actions?: ComponentChildren;
+  children: ComponentChildren;
+}) {
+  return (
+    <Page title="Cluster" description="The health of the nodes, replication and backups." actions={actions}>
+      <Tabs tabs={TABS} current={tab} />
+      {children}
+    </Page>
+  );
+}
+
+/** The server's advice marks commands with backticks. */
+function Advice({ text }: { text: string }) {
+  return <>{text.split("`").map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}</>;
+}
+
+export function Overview() {
+  const { data: node, error, reload } = useNodeStatus();
+  const session = useSession();
+  const operable = session && !session.limitedUses && node && !node.sealed && !error;
+  return (
+    <ClusterFrame tab="Members" actions={operable && <NodeActions node={node} onDone={reload} />}>
+      {node && error ? (
+        <Alert tone="warning" title="This is the last known state">
+          {messageOf(error)}
+        </Alert>
+      ) : null}
+      {node ? <Members node={node} /> : error ? <ErrorState error={error} retry={reload} /> : <Loading />}
+    </ClusterFrame>
+  );
+}
+
+function NodeActions({ node, onDone }: { node: NodeStatus; onDone: () => void }) {
+  const stepDown = async () => {
+    const { new_leader_id } = await api.write<{ new_leader_id: string }>("sys/step-down", {}, IN_ROOT);
+    toast(`${new_leader_id} is the new leader`);
+    onDone();
+  };
+  const seal = async () => {
+    await api.write("sys/seal", {}, IN_ROOT);
+    onDone();
+  };
+  return (
+    <>
+      {node.peers.filter(({ voter }) => voter).length > 1 && hasQuorum(node) && (
+        <ConfirmButton
+          danger={false}
+          icon={ArrowRightLeft}
+          action="Transfer leadership"
+          question={`Make ${node.leader_id} step down?`}
+          onConfirm={stepDown}
+        >
+          <p>Another voter becomes the leader. Writes pause briefly.</p>
+        </ConfirmButton>
+      )}
+      <ConfirmButton
+        icon={Lock}
+        action="Seal this node"
+        question={`Seal ${node.node_id}?`}
+        typed={node.node_id}
+        onConfirm={seal}
+      >
+        <p>
+          The node discards its keys and serves no secrets until it is unsealed with {node.t} of{" "}
+          {formatCount(node.n, "key share")}. Behind a load balancer, the request seals whichever node receives it.
+        </p>
+      </ConfirmButton>
+    </>
+  );
+}
+
+function Notices({ node }: { node: NodeStatus }) {
+  const advice = node.next_step && <Advice text={node.next_step} />;
+  if (!node.sealed && node.quorum_contact_age_ms > 1000 && node.seal_in_ms !== null) {
+    const seconds = Math.ceil(node.seal_in_ms / 1000);
+    return (
+      <Alert tone="danger" title="This node has lost its quorum">
+        {/* A timer is not announced on each change, unlike the alert around it. */}
+        <span class="countdown" role="timer" aria-live="off">
+          It seals itself in {seconds < 120 ? `${seconds} s` : formatDuration(seconds)}
+          <progress
+            aria-label="Time until the node seals"
+            value={node.seal_in_ms}
+            max={node.seal_in_ms + node.quorum_contact_age_ms}
+          />
+        </span>
+        {advice}
+      </Alert>
+    );
+  }
+  if (node.sealed) {
+    return (
+      <Alert tone="warning" title={node.initialized ? "This node is sealed" : "The cluster is not initialized"}>
+        {node.last_seal_reason && (
+          <p>
+            {capitalize(node.last_seal_reason)} (<Time value={node.last_seal_time} />
+            ).
+          </p>
+        )}
+        {advice}
+        <div class="row">
+          <LinkButton small icon={LockOpen} to="/">
+            {node.initialized ? "Unseal this node" : "Initialize"}
+          </LinkButton>
+        </div>
+      </Alert>
+    );
+  }
+  return advice ? <Alert tone={hasQuorum(node) ? "info" : "danger"}>{advice}</Alert> : null;
+}
+
+function Members({ node }: { node: NodeStatus }) {
+  const session = useSession();
+  const { view, denied, reload } = useLeaderView(node);
+  const members = membersOf(node, view);
+  const center = members.find(({ leader, local }) => (view?.raft ? leader : local));
+  const quorum = hasQuorum(node);
+  const tolerance = quorum ? failureTolerance(members) : 0;
+  const voters = members.filter(({ voter }) => voter);
+  const limitation = !session
+    ? "Log in to see the seal state and the lag of each member."
+    : denied
+      ? "More details need read on sys/ha-status, and read and sudo on sys/storage/raft/configuration."
+      : session.limitedUses
+        ? "More details need a token without a use limit."
+        : "";
+  return (
+    <>
+      <Notices node={node} />
+      <div class="stats">
+        <Stat
+          label="Quorum"
+          tone={quorum ? "success" : "danger"}
+          note={`${voters.filter(({ connected }) => connected).length} of ${formatCount(voters.length, "voter")} connected`}
+        >
+          {quorum ? "Healthy" : "Lost"}
+        </Stat>
+        <Stat label="Leader" note={view?.raft && `Term ${view.raft.term}`}>
+          {quorum ? node.leader_id : "None"}
+        </Stat>
+        <Stat label="Failure tolerance" tone={tolerance ? "neutral" : "warning"} note="Voters that can still fail">
+          {tolerance}
+        </Stat>
+        <Stat label="This node" tone={node.sealed ? "warning" : "neutral"} note={node.node_id}>
+          {node.sealed ? "Sealed" : "Unsealed"}
+        </Stat>
+      </div>
+      {center && (
+        <Card flush title="Raft members" description={`Connections as ${center.id} sees them. ${limitation}`}>
+          <Topology members={members} center={center} />
+          {(view?.nodes || view?.raft) && <MemberTable members={members} onChanged={reload} />}
+        </Card>
+      )}
+      <Card title="This node">
+        <Details
+          items={[
+            ["Cluster name", node.cluster_name],
+            ["Version", node.version.replace(/.*\+holdfast\./, "")],
+            ["Raft role", capitalize(node.role)],
+            ["Unseal keys", node.initialized ? `${node.t} of ${formatCount(node.n, "share")}` : undefined],
+            ["Unseal progress", node.sealed && node.initialized ? `${node.progress} of ${node.t}` : undefined],
+            [
+              "Auto-unseal",
+              node.seal_providers.length
+                ? node.seal_providers.map(({ name, type, health }) => (
+                    <p key={name}>
+                      {name} ({type}){" "}
+                      <Badge tone={health === "healthy" ? "success" : health === "unchecked" ? "neutral" : "danger"}>
+                        {health}
+                      </Badge>
+                    </p>
+                  ))
+                : null,
+            ],
+          ]}
+        />
+      </Card>
+    </>
+  );
+}
+
+function MemberTable({ members, onChanged }: { members: Member[]; onChanged: () => void }) {
+  const remove = async ({ id }: Member) => {
+    await api.write("sys/storage/raft/remove-peer", { server_id: id }, IN_ROOT);
+    toast(`Removed ${id}`);
+    onChanged();
+  };
+  const contact = ({ leader, lastContactMs: ms }: Member) =>
+    leader || ms === undefined ? "–" : ms < 1000 ? `${ms} ms ago` : `${formatDuration(ms / 1000)} ago`;
+  return (
+    <Table
+      label="Members"
+      rows={members}
+      rowKey={({ id }) => id}
+      columns={[
+        { header: "Node", cell: ({ id }) => <strong class="nowrap">{id}</strong> },
+        { header: "Role", secondary: true, cell: roleOf },
+        { header: "State", cell: (member) => <Badge tone={stateOf(member).tone}>{stateOf(member).label}</Badge> },
+        { header: "Address", secondary: true, cell: ({ address }) => <code class="muted">{address}</code> },
+        { header: "Version", secondary: true, cell: ({ version }) => version || "–" },
+        { header: "Last contact", numeric: true, secondary: true, cell: contact },
+        {
+          header: "Lag",
+          numeric: true,
+          cell: ({ lag }) => (lag === undefined ? "–" : formatCount(lag, "entry", "entries")),
+        },
+        {
+          header: "Actions",
+          actions: true,
+          cell: (member) =>
+            !member.connected && (
+              <ConfirmButton
+                small
+                action="Remove"
+                label={`Remove ${member.id}`}
+                question={`Remove ${member.id} from the cluster?`}
+                typed={member.id}
+                onConfirm={() => remove(member)}
+              >
+                <p>
+                  Remove a member only if it will not return. Its machine can join again only with an empty data folder
+                  and a new node ID.
+                </p>
+              </ConfirmButton>
+            ),
+        },
+      ]}
+    />
+  );
+}

@@ -1,0 +1,322 @@
+/** The list, detail and forms of a collection such as roles. The query parameters `item` and `action` select one. */
+import { ArrowLeft, Folder, Pencil, Plus, Trash2 } from "lucide";
+import { useState } from "preact/hooks";
+import { api, isDenied } from "../../api/client";
+import { useCapabilities, useQuery } from "../../api/query";
+import { Link, type Query, setQuery, useLocation } from "../../app/router";
+import {
+  Async,
+  Button,
+  Card,
+  ConfirmButton,
+  Dialog,
+  Empty,
+  Icon,
+  LinkButton,
+  OpenByName,
+  SearchField,
+  Table,
+  TextField,
+  toast,
+} from "../../components";
+import { matchesFilter } from "../../lib/text";
+import {
+  type Collection,
+  canCreate,
+  canEdit,
+  collectionTitle,
+  type Endpoint,
+  fillPath,
+  itemEndpoints,
+  type Operation,
+  operationsOf,
+} from "./model";
+import { ObjectForm, readStored, requireAbsent, type Saved } from "./ObjectForm";
+import { OperationForm } from "./OperationForm";
+import { Result, StoredValues } from "./Response";
+import { flattenStored } from "./values";
+
+interface ViewProps {
+  mount: string;
+  endpoints: Endpoint[];
+  collection: Collection;
+  /** The screen's path, and the query parameters that select this collection. */
+  to: string;
+  query: Query;
+}
+
+const open = (item: string, action = "") => setQuery({ item, action }, { replace: false });
+
+export function CollectionView(props: ViewProps) {
+  const { query } = useLocation();
+  const item = query.get("item") ?? "";
+  const action = query.get("action");
+  const [created, setCreated] = useState<Saved>();
+  const { write } = props.collection.item;
+  const showCreated = (name: string, response: Saved) => {
+    if (response.data) setCreated(response); // such as a TOTP key's URL, which cannot be read again
+    open(name);
+  };
+  return (
+    <>
+      {action === "create" && write ? (
+        <CreateItem {...props} operation={write} onCreated={showCreated} />
+      ) : item && !item.endsWith("/") ? (
+        <Item key={item} {...props} name={item} editing={action === "edit"} />
+      ) : (
+        <ItemList key={item} {...props} folder={item} />
+      )}
+      {created && (
+        <Dialog wide title="Created" onClose={() => setCreated(undefined)}>
+          <Result response={created} />
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function ItemList({ mount, collection: { list, item }, to, query, folder }: ViewProps & { folder: string }) {
+  const path = `${fillPath(mount, list)}/${folder}`;
+  const names = useQuery((signal) => api.list<Record<string, unknown>>(path, { signal }), [path]);
+  const [filter, setFilter] = useState("");
+  const title = collectionTitle(list.template);
+  const aliasOf = (name: string) => {
+    const info = names.data?.key_info?.[name];
+    return String(info?.issuer_name ?? info?.key_name ?? "");
+  };
+  const create = canCreate(item) && (
+    <LinkButton variant="primary" icon={Plus} to={to} query={{ ...query, action: "create" }}>
+      Create
+    </LinkButton>
+  );
+  return (
+    <>
+      <div class="row">
+        <SearchField label="Filter by name" value={filter} onChange={setFilter} />
+        {create}
+      </div>
+      <Card flush>
+        <Async query={names}>
+          {({ keys }) => (
+            <Table
+              key={filter}
+              label={title}
+              rows={keys.filter((name) => matchesFilter(filter, name, aliasOf(name)))}
+              rowKey={(name) => name}
+              empty={<Empty title={filter ? "No name matches" : "Nothing here yet"}>{item.description}</Empty>}
+              columns={[
+                {
+                  header: "Name",
+                  cell: (name) => (
+                    <Link to={to} query={{ ...query, item: folder + name }}>
+                      {name.endsWith("/") && <Icon icon={Folder} />} {aliasOf(name) || folder + name}
+                    </Link>
+                  ),
+                },
+                {
+                  header: "API path",
+                  secondary: true,
+                  cell: (name) => <code class="muted">{fillPath(mount, item, [folder + name])}</code>,
+                },
+              ]}
+            />
+          )}
+        </Async>
+        {isDenied(names.error) && <OpenByName onOpen={open} />}
+      </Card>
+    </>
+  );
+}
+
+function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name: string, response: Saved) => void }) {
+  const { item, list } = props.collection;
+  const [name, setName] = useState("");
+  const path = fillPath(props.mount, item, [name.trim()]);
+  return (
+    <Card title={`Create in ${fillPath(props.mount, list)}/`} description={item.description}>
+      <ObjectForm
+        path={path}
+        operation={props.operation}
+        check={() => requireAbsent(path)}
+        onSaved={(response) => props.onCreated(name.trim(), response)}
+        onCancel={() => open("")}
+      >
+        <TextField
+          required
+          autoFocus
+          label="Name"
+          hint={item.captures[0]?.schema.description}
+          value={name}
+          onChange={setName}
+        />
+      </ObjectForm>
+    </Card>
+  );
+}
+
+function Item({
+  mount,
+  endpoints,
+  collection,
+  to,
+  query,
+  name,
+  editing,
+}: ViewProps & { name: string; editing: boolean }) {
+  const { item, list } = collection;
+  const path = fillPath(mount, item, [name]);
+  const stored = useQuery(async (signal) => flattenStored(await api.read(path, { signal })), [path, editing]);
+  const can = useCapabilities([path]);
+  const remove = async () => {
+    await api.delete(path);
+    toast(`Deleted ${path}`);
+    open("");
+  };
+  const actions = (
+    <>
+      {canEdit(item) && can(path, "update") && (
+        <LinkButton icon={Pencil} to={to} query={{ ...query, item: name, action: "edit" }}>
+          Edit
+        </LinkButton>
+      )}
+      {item.delete && can(path, "delete") && (
+        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${name}?`} onConfirm={remove}>
+          <p>{item.delete.summary} This cannot be undone.</p>
+        </ConfirmButton>
+      )}
+    </>
+  );
+  return (
+    <>
+      <div>
+        <LinkButton small variant="ghost" icon={ArrowLeft} to={to} query={query}>
+          {collectionTitle(list.template)}
+        </LinkButton>
+      </div>
+      {!editing && (
+        <ItemOperations
+          mount={mount}
+          name={name}
+          endpoints={itemEndpoints(endpoints, collection)}
+          onDone={stored.reload}
+        />
+      )}
+      <Card title={name} description={<code>{path}</code>} actions={!editing && actions}>
+        <Async query={stored}>
+          {(data) =>
+            editing && item.write ? (
+              <ObjectForm
+                path={path}
+                operation={item.write}
+                stored={data}
+                onSaved={() => open(name)}
+                onCancel={() => open(name)}
+              />
+            ) : (
+              <StoredValues data={data} fields={item.write?.fields} />
+            )
+          }
+        </Async>
+      </Card>
+    </>
+  );
+}
+
+const COMMON_OPERATIONS = /^(Generate|Issue|Encrypt|Decrypt|Rotate|Read the role ID)/;
+
+const titleOf = ({ summary }: Operation) => summary.split(/[.,:](?: |$)/)[0] ?? summary;
+
+function ItemOperations(props: { mount: string; name: string; endpoints: Endpoint[]; onDone: () => void }) {
+  const [selected, setSelected] = useState<{ endpoint: Endpoint; operation: Operation }>();
+  const [showAll, setShowAll] = useState(false);
+  const choices = props.endpoints
+    .flatMap((endpoint) => operationsOf(endpoint).map((operation) => ({ endpoint, operation })))
+    .filter(({ operation }) => operation.needsToken)
+    // The API often offers one operation under two methods.
+    .filter(
+      ({ operation }, index, all) => all.findIndex((one) => one.operation.summary === operation.summary) === index,
+    );
+  if (choices.length === 0) return null;
+  const isCommon = ({ operation }: (typeof choices)[number]) =>
+    choices.length <= 4 || COMMON_OPERATIONS.test(operation.summary);
+  const shown = showAll ? choices : choices.filter(isCommon);
+  return (
+    <div class="row">
+      {shown.map((choice) => (
+        <Button small key={choice.operation.summary} onClick={() => setSelected(choice)}>
+          {titleOf(choice.operation)}
+        </Button>
+      ))}
+      {!choices.every(isCommon) && (
+        <Button small variant="ghost" onClick={() => setShowAll(!showAll)}>
+          {showAll ? "Fewer actions" : "More actions"}
+        </Button>
+      )}
+      {selected && (
+        <Dialog wide title={titleOf(selected.operation)} onClose={() => setSelected(undefined)}>
+          <OperationForm {...selected} mount={props.mount} fixed={[props.name]} onDone={props.onDone} />
+        </Dialog>
+      )}
+    </div>
+  );
+}
+
+/** One configuration object, which may not exist yet. */
+export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint }) {
+  const path = fillPath(mount, endpoint);
+  const [editing, setEditing] = useState(false);
+  const stored = useQuery((signal) => readStored(path, signal), [path, editing]);
+  const can = useCapabilities([path]);
+  const mayWrite = can(path, "create", "update");
+  const close = () => setEditing(false);
+  const remove = async () => {
+    await api.delete(path);
+    toast(`Deleted ${path}`);
+    stored.reload();
+  };
+  const actions = !editing && stored.data && (
+    <>
+      {canEdit(endpoint) && mayWrite && (
+        <Button icon={Pencil} onClick={() => setEditing(true)}>
+          Edit
+        </Button>
+      )}
+      {endpoint.delete && can(path, "delete") && (
+        <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${path}?`} typed={path} onConfirm={remove}>
+          <p>{endpoint.delete.summary} This cannot be undone.</p>
+        </ConfirmButton>
+      )}
+    </>
+  );
+  return (
+    <Card title={path} description={endpoint.description} actions={actions}>
+      <Async query={stored}>
+        {(data) =>
+          editing && endpoint.write ? (
+            <ObjectForm
+              path={path}
+              operation={endpoint.write}
+              stored={data ?? undefined}
+              submitLabel="Save"
+              onSaved={close}
+              onCancel={close}
+            />
+          ) : data ? (
+            <StoredValues data={data} fields={endpoint.write?.fields} />
+          ) : (
+            <Empty
+              title="Not configured"
+              action={
+                mayWrite && (
+                  <Button variant="primary" onClick={() => setEditing(true)}>
+                    Configure
+                  </Button>
+                )
+              }
+            />
+          )
+        }
+      </Async>
+    </Card>
+  );
+}

@@ -1,0 +1,106 @@
+/** Form controls for the fields of an OpenAPI operation. */
+import { useState } from "preact/hooks";
+import { Checkbox, Select, TextArea, TextField } from "../../components";
+import type { Json, JsonObject } from "../../lib/json";
+import { humanize } from "../../lib/text";
+import type { Field } from "./model";
+import { type Edits, isEmptyValue, kindOf, toText } from "./values";
+
+/** How many fields a form shows before "More options", besides common ones and those that are required or set. */
+const PROMINENT_COUNT = 6;
+const PROMINENT_NAMES = /^(token_)?(policies|(default_|max_)?ttl)$|^allow(ed_domains|_subdomains)$/;
+
+const MULTILINE =
+  /pem|certificate|_cert$|^csr$|^crl$|ldif|private_key|public_key|credentials|_document|^tls_ca$|_rules$/;
+
+interface ControlProps {
+  field: Field;
+  stored: Json | undefined;
+  text: string | undefined;
+  onChange: (text: string) => void;
+  /** Set when an existing object is edited: whether an omitted parameter keeps its value. */
+  keepsOmitted?: boolean;
+}
+
+function Control({ field: { name, schema, required }, stored, text, onChange, keepsOmitted }: ControlProps) {
+  const kind = kindOf(schema, stored);
+  const value = text ?? toText(kind, stored);
+  const fallback = toText(kind, schema.default);
+  const notes = [schema.description?.replaceAll("`", ""), kind === "list" && "One per line."];
+  if (schema.writeOnly && keepsOmitted !== undefined) {
+    notes.push(keepsOmitted ? "Leave empty to keep the stored value." : "Enter the value again to keep it.");
+  }
+  const common = { label: humanize(name), value, onChange, required, hint: notes.filter(Boolean).join(" ") };
+
+  if (kind === "boolean" && (typeof stored === "boolean" || fallback)) {
+    const checked = (value || fallback) === "true";
+    return <Checkbox {...common} required={false} value={checked} onChange={(on) => onChange(String(on))} />;
+  }
+  if (kind === "boolean" || kind === "choice") {
+    const choices = schema.enum?.filter(Boolean) ?? [
+      { value: "true", label: "Yes" },
+      { value: "false", label: "No" },
+    ];
+    const unlisted = kind === "choice" && value && !schema.enum?.includes(value) ? [value] : [];
+    const unset = { value: "", label: required ? "Select" : fallback ? `Default (${fallback})` : "Default" };
+    return <Select {...common} options={[unset, ...choices, ...unlisted]} />;
+  }
+  const multiline = kind === "text" && (MULTILINE.test(name) || /[\r\n]/.test(String(stored ?? "")));
+  if (multiline || kind === "list" || kind === "json") {
+    const rows = Math.min(10, Math.max(multiline ? 3 : 2, value.split("\n").length));
+    // A password input would drop the line breaks of a key, so CSS masks this text.
+    return (
+      <div class={schema.writeOnly ? "masked-input" : undefined}>
+        <TextArea {...common} mono rows={rows} placeholder={fallback || (kind === "json" ? "JSON" : "")} />
+      </div>
+    );
+  }
+  if (schema.writeOnly) return <TextField {...common} type="password" autocomplete="new-password" />;
+  return <TextField {...common} placeholder={fallback || (kind === "duration" ? "For example, 1h30m" : "")} />;
+}
+
+interface FieldsProps {
+  fields: Field[];
+  stored?: JsonObject;
+  edits: Edits;
+  onChange: (edits: Edits) => void;
+  keepsOmitted?: boolean;
+}
+
+export function Fields({ fields, stored = {}, edits, onChange, keepsOmitted }: FieldsProps) {
+  const [prominent] = useState(() => {
+    const isSet = ({ name, schema }: Field) =>
+      !isEmptyValue(stored[name]) && stored[name] !== (schema.default ?? 0) && stored[name] !== false;
+    const chosen = fields.filter(
+      (field, index) => index < PROMINENT_COUNT || field.required || PROMINENT_NAMES.test(field.name) || isSet(field),
+    );
+    return new Set((fields.length - chosen.length > 2 ? chosen : fields).map(({ name }) => name));
+  });
+  const render = (shown: Field[]) => (
+    <div class="field-grid">
+      {shown.map((field) => (
+        <Control
+          key={field.name}
+          field={field}
+          stored={stored[field.name]}
+          text={edits[field.name]}
+          keepsOmitted={keepsOmitted}
+          onChange={(text) => onChange({ ...edits, [field.name]: text })}
+        />
+      ))}
+    </div>
+  );
+  const others = fields.filter(({ name }) => !prominent.has(name));
+  if (fields.length === 0) return null;
+  return (
+    <>
+      {render(fields.filter(({ name }) => prominent.has(name)))}
+      {others.length > 0 && (
+        <details>
+          <summary>More options ({others.length})</summary>
+          {render(others)}
+        </details>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,119 @@
+/** The form that sends one request. Nothing is sent before the user submits it. */
+import { useState } from "preact/hooks";
+import { api, errorOf, request, send } from "../../api/client";
+import { Button, CodeBlock, ConfirmDialog, Form, TextField } from "../../components";
+import { download } from "../../lib/download";
+import { displayJson, isJsonObject, type JsonObject, parseJson } from "../../lib/json";
+import { humanize } from "../../lib/text";
+import { Fields } from "./Fields";
+import { type Endpoint, type Field, fillPath, isDestructive, type Operation } from "./model";
+import type { Saved } from "./ObjectForm";
+import { Result } from "./Response";
+import { changedValues, type Edits } from "./values";
+
+export const METHODS = { read: "GET", list: "LIST", write: "POST", patch: "PATCH", delete: "DELETE" } as const;
+
+const OTHER_PARAMETERS: Field = {
+  name: "other_parameters",
+  required: false,
+  schema: { type: "object", description: "Any further parameters, as a JSON object." },
+};
+
+/** A JSON response, or a file such as a certificate. */
+type Outcome = { response: Saved } | { file: Blob; text?: string };
+
+async function run(path: string, { verb, needsToken }: Operation, values: JsonObject): Promise<Outcome> {
+  if (verb === "write" || verb === "patch") return { response: await request(METHODS[verb], path, { body: values }) };
+  const query = Object.fromEntries(
+    Object.entries(values).map(([name, value]) => [name, Array.isArray(value) ? value.join(",") : displayJson(value)]),
+  );
+  if (verb === "list") return { response: { data: await api.list(path, { query }) } };
+  if (needsToken) return { response: await request(METHODS[verb], path, { query }) };
+  // Public paths also serve files, such as a CA certificate or a CRL.
+  const reply = await send(METHODS[verb], path, { query });
+  if (!reply.ok) throw await errorOf(reply, path);
+  const file = await reply.blob();
+  const text = await file.text();
+  if (file.type.includes("json")) return { response: parseJson(text) as unknown as Saved };
+  return { file, text: text.includes("\ufffd") ? undefined : text };
+}
+
+interface OperationFormProps {
+  mount: string;
+  endpoint: Endpoint;
+  operation: Operation;
+  /** The values of the first captures, which the user then cannot change. */
+  fixed?: string[];
+  submitLabel?: string;
+  onDone?: () => void;
+}
+
+export function OperationForm({ mount, endpoint, operation, fixed = [], submitLabel, onDone }: OperationFormProps) {
+  const [captures, setCaptures] = useState(endpoint.captures.map((_, index) => fixed[index] ?? ""));
+  const [edits, setEdits] = useState<Edits>({});
+  const [outcome, setOutcome] = useState<Outcome>();
+  const [confirming, setConfirming] = useState(false);
+  const path = fillPath(mount, endpoint, captures);
+  const fields = operation.freeForm ? [...operation.fields, OTHER_PARAMETERS] : operation.fields;
+  const destructive = isDestructive(endpoint, operation);
+
+  const execute = async () => {
+    setOutcome(undefined);
+    const { other_parameters, ...values } = changedValues(fields, edits);
+    setOutcome(await run(path, operation, { ...(isJsonObject(other_parameters) ? other_parameters : {}), ...values }));
+    onDone?.();
+  };
+
+  return (
+    <>
+      <Form
+        onSubmit={destructive ? () => setConfirming(true) : execute}
+        submitLabel={submitLabel ?? "Send request"}
+        danger={operation.verb === "delete"}
+      >
+        <p class="request-line">
+          <span class="badge">{METHODS[operation.verb]}</span> <code>{path}</code>
+        </p>
+        {endpoint.captures.map(
+          ({ name, schema }, index) =>
+            index >= fixed.length && (
+              <TextField
+                key={name}
+                required
+                label={humanize(name)}
+                hint={schema.description}
+                value={captures[index] ?? ""}
+                onChange={(value) => setCaptures(captures.with(index, value))}
+              />
+            ),
+        )}
+        <Fields fields={fields} edits={edits} onChange={setEdits} />
+      </Form>
+      {confirming && (
+        <ConfirmDialog
+          danger
+          title="Send this request?"
+          confirmLabel="Send"
+          onConfirm={execute}
+          onClose={() => setConfirming(false)}
+        >
+          <p>{operation.summary}</p>
+          <p>
+            The request to <code>{path}</code> changes or removes stored data, and may not be reversible.
+          </p>
+        </ConfirmDialog>
+      )}
+      {outcome &&
+        ("response" in outcome ? (
+          <Result response={outcome.response} />
+        ) : (
+          <section class="stack" aria-label="Result">
+            {outcome.text && <CodeBlock text={outcome.text} label="response" />}
+            <div>
+              <Button onClick={() => download(path.replaceAll("/", "-"), outcome.file)}>Download</Button>
+            </div>
+          </section>
+        ))}
+    </>
+  );
+}

@@ -1,0 +1,113 @@
+/** Shows the data of any API response, with sensitive values masked. */
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import type { Envelope } from "../../api/client";
+import { Link } from "../../app/router";
+import { Alert, Checkbox, CodeBlock, CopyButton, Details, MaskedValue, PolicyLinks } from "../../components";
+import { formatDuration } from "../../lib/format";
+import { displayJson, isJsonObject, type Json, type JsonObject } from "../../lib/json";
+import { humanize } from "../../lib/text";
+import type { Field } from "./model";
+import { formatExactDuration, isEmptyValue, kindOf } from "./values";
+
+/** The names in the result of an operation that are known to be safe to show. All other text is masked. */
+const PUBLIC_NAMES =
+  /^(username|name|type|keys|certificate|issuing_ca|ca_chain|csr|crl|public_key|signed_key|serial_number|ciphertext|signature|role_id|policies|last_vault_rotation|rotation_period|service_account_(name|namespace|email))$|_(accessor|type|policies|time|ttl|name)$|^accessor$|^(issuer|key|entity)_id$/;
+
+function renderValue(name: string, value: Json, field?: Field): ComponentChildren {
+  if (isEmptyValue(value)) return null;
+  if (typeof value === "boolean") return value ? "Yes" : "No";
+  if (typeof value === "number" && field && kindOf(field.schema) === "duration") return formatExactDuration(value);
+  const strings = Array.isArray(value) && value.every((item) => typeof item === "string") ? value : undefined;
+  if (strings && /^(token_|identity_)?policies$/.test(name)) return <PolicyLinks names={strings} />;
+  const text = strings ? strings.join("\n") : displayJson(value);
+  if (strings?.every((item) => item.length < 60)) {
+    return (
+      <span class="chips">
+        {strings.map((item) => (
+          <span key={item} class="chip">
+            {item}
+          </span>
+        ))}
+      </span>
+    );
+  }
+  return text.includes("\n") ? <CodeBlock text={text} label={humanize(name)} /> : text;
+}
+
+/** Stored configuration. The server omits its sensitive values; those that a plug-in returns are masked. */
+export function StoredValues({ data, fields = [] }: { data: JsonObject; fields?: Field[] }) {
+  const [showEmpty, setShowEmpty] = useState(false);
+  const entries = Object.entries(data);
+  const emptyCount = entries.filter(([, value]) => isEmptyValue(value)).length;
+  return (
+    <>
+      <Details
+        items={entries
+          .filter(([, value]) => showEmpty || !isEmptyValue(value))
+          .map(([name, value]) => {
+            const field = fields.find((one) => one.name === name);
+            const masked = field?.schema.writeOnly && !isEmptyValue(value);
+            const label = humanize(name);
+            return [
+              label,
+              masked ? <MaskedValue value={displayJson(value)} label={label} /> : renderValue(name, value, field),
+            ];
+          })}
+      />
+      {emptyCount > 0 && (
+        <Checkbox label={`Show empty values (${emptyCount})`} value={showEmpty} onChange={setShowEmpty} />
+      )}
+    </>
+  );
+}
+
+function resultItems(data: JsonObject): [string, ComponentChildren][] {
+  return Object.entries(data)
+    .filter(([, value]) => !isEmptyValue(value))
+    .map(([name, value]) => {
+      const scalar =
+        typeof value === "boolean" || (typeof value === "number" && /ttl|version|uses|dura|expir/.test(name));
+      const plain = scalar || (PUBLIC_NAMES.test(name) && !isJsonObject(value) && !/PRIVATE KEY/.test(String(value)));
+      const label = humanize(name);
+      if (!plain) return [label, <MaskedValue key={name} value={displayJson(value)} label={label} />];
+      if (typeof value !== "string" || value.includes("\n")) return [label, renderValue(name, value)];
+      return [
+        label,
+        <span key={name} class="with-button">
+          <code>{value}</code>
+          <CopyButton value={value} label={label} />
+        </span>,
+      ];
+    });
+}
+
+const scrollIntoView = (element: HTMLElement | null) => element?.scrollIntoView({ block: "nearest" });
+
+/** The result of an operation, which may contain credentials. */
+export function Result({ response }: { response: Envelope<JsonObject | null> }) {
+  const { data, auth, warnings, lease_id, lease_duration = 0 } = response;
+  const items = [...resultItems(auth ?? {}), ...resultItems(data ?? {})];
+  if (lease_id) {
+    items.push(
+      [
+        "Lease",
+        <Link key="lease" to="/leases" query={{ id: lease_id }}>
+          {lease_id}
+        </Link>,
+      ],
+      ["Expires in", formatDuration(lease_duration)],
+    );
+  }
+  return (
+    <section ref={scrollIntoView} class="stack" aria-label="Result">
+      <Alert tone="success">The request succeeded.</Alert>
+      {warnings?.map((warning) => (
+        <Alert key={warning} tone="warning">
+          {warning}
+        </Alert>
+      ))}
+      {items.length > 0 && <Details items={items} />}
+    </section>
+  );
+}

@@ -1,0 +1,96 @@
+/** Converts between API values and the text of form controls, and builds request bodies from edits. */
+import { displayJson, isJsonObject, type Json, type JsonObject, parseJson, stringifyJson } from "../../lib/json";
+import { humanize } from "../../lib/text";
+import type { Field, Schema } from "./model";
+
+export type Kind = "text" | "choice" | "boolean" | "integer" | "duration" | "list" | "json";
+
+/** The text of each control that the user has touched, by field name. */
+export type Edits = Record<string, string>;
+
+const DURATION_UNITS: [string, number][] = [
+  ["d", 86400],
+  ["h", 3600],
+  ["m", 60],
+];
+
+const isLine = (item: Json) => typeof item === "number" || (typeof item === "string" && !/[\r\n]|^\s|\s$/.test(item));
+
+/** Return the kind of control for a field. A stored value that the usual control would change is edited as JSON. */
+export function kindOf(schema: Schema, stored?: Json): Kind {
+  const types = [schema.type ?? []].flat();
+  if (types.includes("object") || types.length === 0) return "json";
+  if (types.includes("array")) {
+    const plain = schema.items?.type !== "object" && (!Array.isArray(stored) || stored.every(isLine));
+    return plain && !isJsonObject(stored) ? "list" : "json";
+  }
+  if (Array.isArray(stored) || isJsonObject(stored)) return "json";
+  if (types.includes("boolean")) return "boolean";
+  if (schema.enum) return "choice";
+  if (types.includes("string")) return schema.examples && types.includes("integer") ? "duration" : "text";
+  return "integer";
+}
+
+/** Format seconds without rounding, in a form that the API accepts. */
+export function formatExactDuration(seconds: number): string {
+  const [unit, size] = DURATION_UNITS.find(([, size]) => seconds > 0 && seconds % size === 0) ?? ["s", 1];
+  return `${seconds / size}${unit}`;
+}
+
+export function toText(kind: Kind, value: Json | undefined): string {
+  if (value === undefined || value === null || value === "") return "";
+  if (kind === "json") return stringifyJson(value, true);
+  if (kind === "duration" && typeof value === "number") return formatExactDuration(value);
+  return Array.isArray(value) ? value.join("\n") : displayJson(value);
+}
+
+function fromText({ name, schema }: Field, kind: Kind, text: string): Json {
+  if (kind === "boolean") return text === "true";
+  if (kind === "list") {
+    return text
+      .split("\n")
+      .map((line) => line.trim())
+      .filter(Boolean);
+  }
+  if (kind === "text" || kind === "choice") return text;
+  if (kind === "duration") return text.trim();
+  if (!text.trim()) return kind === "integer" ? "" : [schema.type].flat().includes("object") ? {} : [];
+  try {
+    return parseJson(text);
+  } catch {
+    throw new Error(`${humanize(name)} is not ${kind === "json" ? "valid JSON" : "a number"}.`);
+  }
+}
+
+/** Return the values that differ from `stored`. Throws an Error that names an invalid field. */
+export function changedValues(fields: Field[], edits: Edits, stored: JsonObject = {}): JsonObject {
+  const changed: JsonObject = {};
+  for (const field of fields) {
+    const kind = kindOf(field.schema, stored[field.name]);
+    const text = edits[field.name];
+    if (text !== undefined && text !== toText(kind, stored[field.name])) {
+      changed[field.name] = fromText(field, kind, text);
+    }
+  }
+  return changed;
+}
+
+/** Return the stored values that a write accepts, so that a write which replaces the object keeps them. */
+export function resentValues(fields: Field[], stored: JsonObject): JsonObject {
+  return Object.fromEntries(
+    fields.flatMap(({ name, schema }) => {
+      const value = stored[name];
+      return value === undefined || value === null || schema.writeOnly ? [] : [[name, value]];
+    }),
+  );
+}
+
+/** Flatten `connection_details`: a database connection returns there what a write takes at the top level. */
+export function flattenStored({ connection_details, ...stored }: JsonObject): JsonObject {
+  return isJsonObject(connection_details) ? { ...connection_details, ...stored } : stored;
+}
+
+export function isEmptyValue(value: Json | undefined): boolean {
+  if (Array.isArray(value)) return value.length === 0;
+  return isJsonObject(value) ? Object.keys(value).length === 0 : value === undefined || value === null || value === "";
+}

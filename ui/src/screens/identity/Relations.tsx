@@ -1,0 +1,185 @@
+/** The aliases and the memberships of an entity or a group. */
+import { Plus } from "lucide";
+import { useState } from "preact/hooks";
+import { api } from "../../api/client";
+import { useQuery } from "../../api/query";
+import { Link } from "../../app/router";
+import { useSession } from "../../app/session";
+import { Async, Button, Card, ConfirmButton, ConfirmDialog, Select, Table, TextField } from "../../components";
+import { useMounts } from "../mounts/mounts";
+import { findId, type IdentityKind, KINDS, listPage, type Principal } from "./records";
+
+const NONE = <p class="card-body muted">None</p>;
+
+export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner: Principal; onChanged: () => void }) {
+  const [adding, setAdding] = useState(false);
+  const aliases = owner.aliases ?? (owner.alias?.id ? [owner.alias] : []);
+  const remove = async (id: string) => {
+    await api.delete(`identity/${kind}-alias/id/${id}`);
+    onChanged();
+  };
+  const add = (kind === "entity" || aliases.length === 0) && (
+    <Button small icon={Plus} onClick={() => setAdding(true)}>
+      Add alias
+    </Button>
+  );
+  return (
+    <Card flush title="Aliases" actions={add}>
+      <Table
+        label="Aliases"
+        rows={aliases}
+        rowKey={({ id }) => id}
+        empty={NONE}
+        columns={[
+          { header: "Name", cell: ({ name }) => <span class="wrap">{name}</span> },
+          { header: "Auth method", cell: ({ mount_path }) => <code>{mount_path}</code> },
+          {
+            header: "Actions",
+            actions: true,
+            cell: ({ id, name }) => (
+              <ConfirmButton
+                small
+                action="Remove"
+                label={`Remove the alias ${name}`}
+                question={`Remove the alias ${name}?`}
+                onConfirm={() => remove(id)}
+              >
+                <p>Logins with this name are then no longer linked to {owner.name}.</p>
+              </ConfirmButton>
+            ),
+          },
+        ]}
+      />
+      {adding && <AddAlias kind={kind} owner={owner} onAdded={onChanged} onClose={() => setAdding(false)} />}
+    </Card>
+  );
+}
+
+function AddAlias({
+  kind,
+  owner,
+  onAdded,
+  onClose,
+}: {
+  kind: IdentityKind;
+  owner: Principal;
+  onAdded: () => void;
+  onClose: () => void;
+}) {
+  const mounts = useMounts("auth");
+  const [name, setName] = useState("");
+  const [accessor, setAccessor] = useState("");
+  const add = async () => {
+    await api.write(`identity/${kind}-alias`, { name: name.trim(), mount_accessor: accessor, canonical_id: owner.id });
+    onAdded();
+  };
+  return (
+    <ConfirmDialog title={`Add an alias to ${owner.name}`} confirmLabel="Add" onConfirm={add} onClose={onClose}>
+      <TextField
+        required
+        autoFocus
+        label="Name"
+        hint={`The ${kind === "entity" ? "user" : "group"} name that the auth method reports.`}
+        value={name}
+        onChange={setName}
+      />
+      <Async query={mounts}>
+        {(all) => (
+          <Select
+            required
+            label="Auth method"
+            options={[
+              { value: "", label: "Select" },
+              ...all.map((mount) => ({ value: mount.accessor, label: `${mount.name}/` })),
+            ]}
+            value={accessor}
+            onChange={setAccessor}
+          />
+        )}
+      </Async>
+    </ConfirmDialog>
+  );
+}
+
+interface MembersProps {
+  title: string;
+  kind: IdentityKind;
+  ids: string[] | null | undefined;
+  /** The group whose members these are, if they can be edited. */
+  group?: Principal;
+  onChanged?: () => void;
+}
+
+export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
+  const limited = useSession()?.limitedUses;
+  const [name, setName] = useState<string>();
+  // Without the right to list, or beyond the first page, a member is shown by its ID.
+  const known = useQuery(
+    async (signal) => (ids?.length && !limited ? listPage(kind, undefined, signal) : []),
+    [ids?.length],
+  );
+  const nameOf = (id: string) => known.data?.find((one) => one.id === id)?.name ?? id;
+
+  /** The API replaces the whole list, so start from the current members and not from those on the screen. */
+  const change = async (edit: (members: string[]) => string[]) => {
+    const [path, field] = [`identity/group/id/${group?.id}`, `member_${kind}_ids`] as const;
+    await api.write(path, { [field]: edit((await api.read<Principal>(path))[field] ?? []) });
+    onChanged?.();
+  };
+  const add = async () => {
+    const id = await findId(kind, name?.trim() ?? "");
+    await change((members) => [...new Set([...members, id])]);
+  };
+  const actions = group && (
+    <Button small icon={Plus} onClick={() => setName("")}>
+      Add {kind}
+    </Button>
+  );
+  return (
+    <Card flush title={title} actions={actions}>
+      <Table
+        label={title}
+        rows={ids ?? []}
+        rowKey={(id) => id}
+        pageSize={20}
+        empty={NONE}
+        columns={[
+          {
+            header: "Name",
+            cell: (id) => (
+              <Link class="wrap" to={`${KINDS[kind].screen}/${id}`}>
+                {nameOf(id)}
+              </Link>
+            ),
+          },
+          {
+            header: "Actions",
+            actions: true,
+            cell: (id) =>
+              group && (
+                <ConfirmButton
+                  small
+                  action="Remove"
+                  label={`Remove ${nameOf(id)}`}
+                  question={`Remove ${nameOf(id)}?`}
+                  onConfirm={() => change((members) => members.filter((one) => one !== id))}
+                >
+                  <p>It loses the policies of {group.name}.</p>
+                </ConfirmButton>
+              ),
+          },
+        ]}
+      />
+      {name !== undefined && (
+        <ConfirmDialog
+          title={`Add a member to ${group?.name}`}
+          confirmLabel="Add"
+          onConfirm={add}
+          onClose={() => setName(undefined)}
+        >
+          <TextField required autoFocus label={`Name of the ${kind}`} value={name} onChange={setName} />
+        </ConfirmDialog>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,60 @@
+import type { IconNode } from "lucide";
+import type { ComponentChildren } from "preact";
+import { href, navigate, useLocation } from "../../app/router";
+import { Async, Card, Empty, LinkButton, Page, Select } from "../../components";
+import { type Mount, useMounts } from "./mounts";
+
+interface MountScreenProps {
+  title: string;
+  description: string;
+  icon: IconNode;
+  /** The screen's path. */
+  to: string;
+  /** The engine types that the screen works with. The first is suggested when none is enabled. */
+  types: string[];
+  children: (mount: Mount) => ComponentChildren;
+}
+
+/** A screen that works with one secrets engine at a time. The query parameter `mount` selects the engine. */
+export function MountScreen({ title, description, icon, to, types, children }: MountScreenProps) {
+  const query = useMounts("secret");
+  const wanted = useLocation().query.get("mount");
+  const mounts = query.data?.filter(({ type }) => types.includes(type)) ?? [];
+  const mount = wanted ? mounts.find(({ name }) => name === wanted) : mounts[0];
+  const actions = mounts.length > 0 && (
+    <>
+      <Select
+        hideLabel
+        label="Secrets engine"
+        value={mount?.name ?? ""}
+        options={mounts.map(({ name }) => ({ value: name, label: `${name}/` }))}
+        onChange={(name) => navigate(href(to, { mount: name }))}
+      />
+      {mount && <LinkButton to={`/engines/${mount.name}`}>Manage engine</LinkButton>}
+    </>
+  );
+  const enable = (
+    <LinkButton variant="primary" to="/engines" query={{ enable: true, type: types[0] }}>
+      Enable a secrets engine
+    </LinkButton>
+  );
+  return (
+    <Page title={title} description={description} actions={actions}>
+      <Async query={query}>
+        {() =>
+          mount ? (
+            <div key={mount.name} class="stack">
+              {children(mount)}
+            </div>
+          ) : (
+            <Card>
+              <Empty icon={icon} title={wanted ? `No engine at ${wanted}/` : "No engine is available"} action={enable}>
+                This page needs a secrets engine of the type {types.join(", ")} that your policies reach.
+              </Empty>
+            </Card>
+          )
+        }
+      </Async>
+    </Page>
+  );
+}

@@ -1,0 +1,137 @@
+/** Explains which rule decides a request. The accessor stays out of the URL, because it can revoke its token. */
+import { useState } from "preact/hooks";
+import { api } from "../../api/client";
+import { useQuery } from "../../api/query";
+import { setQuery, useLocation } from "../../app/router";
+import { Alert, Async, Card, Details, Form, PolicyLinks, Select, TextArea, TextField } from "../../components";
+import { parseJson } from "../../lib/json";
+import { capitalize, splitList } from "../../lib/text";
+import { OPERATIONS, PoliciesFrame, type Rule, type RuleSource, RuleSources, RuleTable } from "./PolicyList";
+
+interface Explanation {
+  allowed: boolean;
+  reason: string;
+  detail: string;
+  policies: string[];
+  missing_policies?: string[];
+  missing_capability?: string | null;
+  deciding_path?: string;
+  deciding_rule?: Rule | null;
+  other_rules?: Rule[];
+  rules_not_filled?: RuleSource[];
+  effects_not_evaluated?: string[];
+}
+
+export function WhyDenied() {
+  const { query } = useLocation();
+  const [path, setPath] = useState(query.get("path") ?? "");
+  const [operation, setOperation] = useState(query.get("operation") ?? "read");
+  const [policies, setPolicies] = useState(query.get("policies") ?? "");
+  const [address, setAddress] = useState(query.get("address") ?? "");
+  const [accessor, setAccessor] = useState("");
+  const [parameters, setParameters] = useState("");
+  const readForm = () => ({
+    path: path.trim(),
+    operation,
+    policies: splitList(policies),
+    accessor: accessor.trim(),
+    remote_address: address.trim(),
+    parameters: parameters.trim() ? parseJson(parameters) : undefined,
+  });
+  const [asked, setAsked] = useState(path && policies ? readForm : undefined);
+  const explanation = useQuery(
+    async (signal) => (asked ? api.write<Explanation>("sys/why-denied", asked, { signal }) : null),
+    [asked],
+  );
+  const explain = () => {
+    if (!policies.trim() === !accessor.trim()) throw new Error("Enter either policies or a token accessor.");
+    setQuery({ path, operation, policies, address });
+    setAsked(readForm());
+  };
+  return (
+    <PoliciesFrame tab="Why denied">
+      <Card>
+        <Form onSubmit={explain} submitLabel="Explain">
+          <div class="field-grid">
+            <TextField
+              required
+              mono
+              label="API path"
+              placeholder="secret/data/my-app/db"
+              value={path}
+              onChange={setPath}
+            />
+            <Select label="Operation" options={OPERATIONS} value={operation} onChange={setOperation} />
+            <TextField label="Policies" hint="Separated by commas." value={policies} onChange={setPolicies} />
+            <TextField
+              mono
+              label="Or a token accessor"
+              hint="Also evaluates the policies and templates of the token's entity."
+              value={accessor}
+              onChange={setAccessor}
+            />
+          </div>
+          <details>
+            <summary>Conditions</summary>
+            <div class="field-grid">
+              <TextField mono label="Client address" value={address} onChange={setAddress} />
+              <TextArea
+                mono
+                rows={2}
+                label="Parameters"
+                placeholder="JSON"
+                value={parameters}
+                onChange={setParameters}
+              />
+            </div>
+          </details>
+        </Form>
+      </Card>
+      <Async query={explanation}>{(result) => result && <Decision explanation={result} />}</Async>
+    </PoliciesFrame>
+  );
+}
+
+function Decision({ explanation }: { explanation: Explanation }) {
+  const { allowed, reason, deciding_rule, other_rules = [], rules_not_filled = [] } = explanation;
+  const conditional = reason === "approval" || reason === "second_factor";
+  return (
+    <>
+      <Alert
+        tone={allowed ? "success" : conditional ? "warning" : "danger"}
+        title={allowed ? "Allowed" : conditional ? "Allowed with a further step" : "Denied"}
+      >
+        {capitalize(explanation.detail)}
+      </Alert>
+      <Card>
+        <Details
+          items={[
+            ["Evaluated policies", <PolicyLinks key="policies" names={explanation.policies} />],
+            ["Policies that do not exist", explanation.missing_policies?.join(", ") || undefined],
+            ["Deciding path", explanation.deciding_path && <code>{explanation.deciding_path}</code>],
+            ["Missing capability", explanation.missing_capability ?? undefined],
+            [
+              "Templates that did not resolve",
+              rules_not_filled.length ? <RuleSources key="unfilled" sources={rules_not_filled} /> : undefined,
+            ],
+            ["Checks that need the real request", explanation.effects_not_evaluated?.join(", ") || undefined],
+          ]}
+        />
+      </Card>
+      {deciding_rule && (
+        <Card flush title="Deciding rule">
+          <RuleTable label="Deciding rule" rules={[deciding_rule]} />
+        </Card>
+      )}
+      {other_rules.length > 0 && (
+        <Card
+          flush
+          title="Other matching rules"
+          description="Only the most specific rule applies, so these have no effect."
+        >
+          <RuleTable label="Other matching rules" rules={other_rules} />
+        </Card>
+      )}
+    </>
+  );
+}
