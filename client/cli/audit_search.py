@@ -83,7 +83,7 @@ def log_table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
     " entity_id, display_name, accessor, remote_address, node.",
 )
 @pass_app
-def search(app: App, **parameters: Any) -> None:
+def search(app: App, /, **parameters: Any) -> None:
     """Search the audit log of all nodes, newest entries first.
 
     Reads the files of a file audit device. Each node or period that could not be searched is reported as a warning.

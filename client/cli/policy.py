@@ -210,7 +210,7 @@ def validate(app: App, file: str) -> int:
 @period_options("24h")
 @click.option("--limit", type=int, metavar="N", help="Maximum number of changed requests to show.  [default: 100]")
 @pass_app
-def simulate(app: App, name: str, file: str, **parameters: Any) -> None:
+def simulate(app: App, /, name: str, file: str, **parameters: Any) -> None:
     """Show which recent requests a draft policy would newly deny or allow.
 
     Replays the audit log's requests by tokens with the policy NAME, with FILE in its place. Nothing is written. An

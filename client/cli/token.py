@@ -257,7 +257,7 @@ def capabilities(app: App, arguments: tuple[str, ...], accessor: str) -> None:
 @period_options("720h")
 @click.option("--limit", type=int, metavar="N", help="Maximum number of rows in each table.  [default: 100]")
 @pass_app
-def analyze(app: App, named: str | None, accessor: str, **parameters: Any) -> None:
+def analyze(app: App, /, named: str | None, accessor: str, **parameters: Any) -> None:
     """Show what a token can reach and what it has read, even after it was revoked.
 
     `-` reads the token from standard input. Requests that were sent after the revocation are found only by the token,

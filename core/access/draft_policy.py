@@ -110,8 +110,7 @@ async def analyze_draft(services: Services, ctx: HandlerContext, txn: Transactio
     name = policy_name(ctx.data["name"].lower())
     if name in (ROOT_POLICY, WRAPPING_POLICY):
         raise InvalidArgument(f"the policy {name} cannot be changed", field="name")
-    rules = await services.policies.parse(plain(ctx.data["policy"]))
-    draft = await asyncio.to_thread(Acl, {name: rules})
+    draft = await services.policies.compile_draft(name, plain(ctx.data["policy"]))
     start, end = requested_period(ctx, DEFAULT_HOURS)
     replay = _Replay(services, txn, ctx.scope, await stored_namespaces(txn), name, draft)
     while True:  # at most once more for each optional field
@@ -131,8 +130,6 @@ class _Replay:
         self._services, self._txn, self._scope, self._namespaces = services, txn, scope, namespaces
         self._name, self._draft = name, draft
         self.needed_fields: set[str] = set()
-        for rule in (source.rule for merged in draft.merged_rules().values() for source in merged.sources):
-            self._note_conditions(() if rule.conditions is None else (rule.conditions,))
 
     async def run(self, fields: tuple[str, ...], result: Result, deadline: float, limit: int) -> dict[str, Any] | None:
         """Return the report, or None if the groups lack a field that a rule depends on."""
@@ -193,9 +190,10 @@ class _Replay:
     async def _evaluate(self, request: _Request, routes: Routes, operations: tuple[Operation, ...]) -> _Verdict:
         policies, others = self._services.policies, [name for name in request.policies if name != self._name]
         stored = await policies.acl(self._txn, self._scope, request.policies)
-        drafted = Acl.union([await policies.acl(self._txn, self._scope, others), self._draft])
+        drafted = await policies.combine(self._txn, self._scope, others, self._draft)
         entity = await load_entity(self._txn, self._scope, request.entity_id)
-        subject, prefix = entity and entity.subject, routes.scope.path.removeprefix(self._scope.path)
+        subject = entity.subject if entity else None
+        prefix = routes.scope.path.removeprefix(self._scope.path)
         unknowns = Unknowns(values=True, names=not request.parameters, wrapping=request.outcome != SUCCESS)
         pairs: list[tuple[_Side, _Side]] = []
         for operation in operations:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -116,7 +117,8 @@ class Evaluation:
         access, acl = msgspec.structs.replace(access, path=self._prefix + access.path), self._acl
         if acl.depends_on_subject(access.path):
             self.used_subject = True
-            acl = self._rendered = self._rendered or acl.of(self._subject)
+            self._rendered = self._rendered or await self._policies.render(acl, partial(acl.fill, self._subject))
+            acl = self._rendered
         decision: Decision = await self._policies.ask(acl, acl.decide, access)
         if (rule := decision.deciding) is None:
             return decision

@@ -22,7 +22,7 @@ from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.acl import AccessRequest, Acl, Reason
+from holdfast.core.policy.acl import AccessRequest, Reason
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import Subject
@@ -231,7 +231,9 @@ class _Holders:
         path = self._prefix + self._access.path
         if not acl.depends_on_subject(path):
             return None
-        rendered: Acl = acl.filled(tuple(_render_to_match(source.rule, path) for source in acl.unfilled))
+        rendered = await self._services.policies.render(
+            acl, lambda: tuple(_render_to_match(source.rule, path) for source in acl.unfilled)
+        )
         verdict = await self._run(Evaluation(self._services.policies, rendered, None, self._prefix))
         detail = "the rule is a template: it applies only to an entity whose attributes fit this path"
         return verdict and verdict | {"access": "conditional", "detail": detail}

@@ -10,6 +10,7 @@ from holdfast.core.access.evaluator import Routes, Services
 from holdfast.core.audit_search.messages import HASH_PREFIX, SUCCESS, Filter, Group, Query
 from holdfast.core.audit_search.parameters import (
     describe_coverage,
+    describe_groups,
     hash_credential,
     requested_period,
     requested_timeout_s,
@@ -58,9 +59,9 @@ async def analyze_token(services: Services, ctx: HandlerContext, txn: Transactio
         **reach,
         "rules": reach["rules"][:RULES_MAX],
         "requests": result.total,
-        "reads": _describe_groups(_ACTIVITY[:2], reads[:limit]),
-        "activity": _describe_groups(_ACTIVITY, others[:limit]),
-        "addresses": _describe_groups(("remote_address",), addresses[:limit]),
+        "reads": describe_groups(_ACTIVITY[:2], reads[:limit]),
+        "activity": describe_groups(_ACTIVITY, others[:limit]),
+        "addresses": describe_groups(("remote_address",), addresses[:limit]),
         "truncated": result.groups_truncated
         or max(len(reads), len(others), len(addresses)) > limit
         or len(reach["rules"]) > RULES_MAX,
@@ -89,14 +90,9 @@ async def _describe_reach(
     sources = {name: ["token" if entry else "audit log"] for name in policies}
     for name, origins in entity.sources.items() if entity and entry else ():
         sources.setdefault(name, []).extend(origins)
-    acl = await services.policies.acl(txn, scope, sorted(sources), entity and entity.subject)
+    acl = await services.policies.acl(txn, scope, sorted(sources), entity.subject if entity else None)
     mounts = [*(await Routes.load(services, txn, scope)).table.mounts, "auth/token/", "identity/", "sys/"]
-    rules = _describe_rules(acl)
-    granting = [rule["path"] for rule in rules if rule["capabilities"] not in ([], [Capability.DENY])]
-
-    def reached_mounts() -> list[str]:
-        return sorted(path for path in mounts if ROOT_POLICY in sources or any(overlaps(p, path) for p in granting))
-
+    rules, reached = await ctx.compute(_describe_rules, acl, tuple(sorted(mounts)))
     return {
         "status": status,
         "display_name": display_name,
@@ -107,7 +103,7 @@ async def _describe_reach(
         "expire_time": rfc3339(entry.expires) if entry and entry.expires else None,
         "root": ROOT_POLICY in sources,
         "rules": rules,
-        "mounts": await ctx.compute(reached_mounts),
+        "mounts": sorted(mounts) if ROOT_POLICY in sources else reached,
     }
 
 
@@ -141,20 +137,17 @@ async def _look_up(services: Services, ctx: HandlerContext, txn: Transaction, sc
     return None if found is None else found.entry
 
 
-def _describe_rules(acl: Acl) -> list[dict[str, Any]]:
-    return [
+def _describe_rules(acl: Acl, mounts: Sequence[str]) -> tuple[list[dict[str, Any]], list[str]]:
+    """Return the merged rules, one more than a response holds at most, and the mounts in which they grant something."""
+    merged = acl.merged_rules()
+    granting = [pattern for pattern, rule in merged.items() if rule.capabilities - {Capability.DENY}]
+    rules = [
         {
             "path": pattern,
             "capabilities": sorted(capability.value for capability in rule.capabilities),
             "conditional": rule.conditional,
             "from": [{"policy": source.policy, "line": source.rule.line} for source in rule.sources],
         }
-        for pattern, rule in sorted(acl.merged_rules().items())
+        for pattern, rule in sorted(merged.items())[: RULES_MAX + 1]
     ]
-
-
-def _describe_groups(fields: Sequence[str], groups: Sequence[Group]) -> list[dict[str, Any]]:
-    return [
-        dict(zip(fields, group.key, strict=False), count=group.count, first=group.first, last=group.last)
-        for group in groups
-    ]
+    return rules, [mount for mount in mounts if any(overlaps(pattern, mount) for pattern in granting)]

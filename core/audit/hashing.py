@@ -39,6 +39,9 @@ AUTHENTICATED = Detail(values_max=json_codec.MANY_VALUES, name_chars_max=128 * 1
 UNAUTHENTICATED = Detail(values_max=128, name_chars_max=2048)
 """The limits for a request without a valid token, so that anonymous clients cannot fill the audit disk."""
 
+AS_ONE_HASH = Detail(values_max=0, name_chars_max=0)
+"""The limits for `Response.audit_as_one_hash`."""
+
 _ONLY_STRINGS = frozenset({str})
 
 

@@ -14,7 +14,7 @@ from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, has_many_values, is_expensive_value, loads
 from holdfast.core.audit.broker import AuditBroker, AuditSource
 from holdfast.core.audit.entries import AuditCaller, AuditEntry, Hashed, audit_caller
-from holdfast.core.audit.hashing import KEY_PATH, UNAUTHENTICATED, Hasher
+from holdfast.core.audit.hashing import AS_ONE_HASH, KEY_PATH, UNAUTHENTICATED, Hasher
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
@@ -332,9 +332,9 @@ def hash_parameters(hasher: Hasher, data: dict[str, Any], token: TokenEntry | No
 
 
 def describe_caller(
-    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: tuple[str, ...]
+    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: tuple[str, ...], namespace_id: str = ""
 ) -> AuditCaller:
-    """Build the caller part of an entry. entry: None if the token is not valid."""
+    """Build the caller part of an entry. entry: None if the token is not valid. namespace_id: the token's."""
     if entry is None:
         return audit_caller(token=hasher.hash(token))
     return audit_caller(
@@ -344,6 +344,7 @@ def describe_caller(
         policies=entry.policies,
         entity_id=entry.entity_id,
         identity_policies=identity_policies,
+        namespace_id=namespace_id,
     )
 
 
@@ -398,6 +399,8 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
             if isinstance(known, dict) and len(encoded := msgspec.json.encode(known)) <= _CACHED_BYTES_MAX:
                 known = derived[hasher] = Hashed(encoded)
         return known
+    if response.audit_as_one_hash and type(response.data) is not _Prehashed:
+        return hasher.scrub(response.data, AS_ONE_HASH)
     data = _scrubbed(hasher, response.data, clear)
     return data if response.auth is None else {"data": data, "auth": hasher.scrub(response.auth)}
 

@@ -14,6 +14,7 @@ from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.messages import OUTCOMES, Entry, Filter, Query, Result, format_time
 from holdfast.core.audit_search.parameters import (
     describe_coverage,
+    describe_groups,
     hash_credential,
     period_fields,
     requested_period,
@@ -119,20 +120,14 @@ class AuditSearchEngine:
             view, ctx.scope, query, requested_timeout_s(ctx), device=data["device"], node=data["node"]
         )
         entries, cursor = _select_page(query, result, limit)
-        groups = result.groups[0] if query.groupings else None
+        groups = result.groups[0] if query.groupings else []
         response = {
             "entries": [_describe_entry(entry, full=query.full) for entry in entries],
             "next_cursor": cursor,
             "total": result.total if query.counts else None,
             "histogram": _describe_histogram(query, result) if query.interval_s else None,
-            "groups": groups
-            and [
-                dict(
-                    zip(data["group_by"], group.key, strict=True), count=group.count, first=group.first, last=group.last
-                )
-                for group in groups[: data["group_limit"]]
-            ],
-            "groups_truncated": result.groups_truncated or len(groups or ()) > data["group_limit"],
+            "groups": describe_groups(data["group_by"], groups[: data["group_limit"]]) if query.groupings else None,
+            "groups_truncated": result.groups_truncated or len(groups) > data["group_limit"],
         }
         return Response(data=response | describe_coverage(query, result), audit_as_one_hash=True)
 

@@ -180,7 +180,7 @@ class Matcher:
     """
 
     def __init__(self, filter_: Filter) -> None:
-        self.needles: list[bytes] = [b'"chain":']
+        self.needles: list[bytes] = [b'{"time":"'] if filter_.type == "any" else []
         self._conditions: list[Callable[[Line], bool]] = []
         if filter_.type != "any":
             self._require("type", filter_.type, f'"type":"{filter_.type}"'.encode())

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import sys
-from asyncio.subprocess import DEVNULL, PIPE
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from pathlib import Path
+from subprocess import DEVNULL, PIPE, Popen
 from time import monotonic
 
 import msgspec
@@ -41,17 +40,16 @@ Scan = Callable[[ScanJob], Awaitable[Result]]
 async def scan_in_process(job: ScanJob) -> Result:
     """Run a job in a new scanner process, which is killed if the call is cancelled. Raises Unavailable."""
     try:
-        process = await asyncio.create_subprocess_exec(
-            sys.executable, "-P", "-m", _SCANNER, stdin=PIPE, stdout=PIPE, stderr=DEVNULL
-        )
+        # uvloop would fork, which blocks the node in proportion to its memory and then makes it copy every page that it
+        # writes. Popen uses vfork.
+        process = Popen([sys.executable, "-P", "-m", _SCANNER], stdin=PIPE, stdout=PIPE, stderr=DEVNULL)  # noqa: ASYNC220, S603
     except OSError as error:
         raise Unavailable(f"cannot start the scanner process: {error.strerror}") from None
-    try:
-        output, _ = await process.communicate(msgspec.msgpack.encode(job))
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
+    try:  # shielded, so that the thread reaps a killed process
+        output, _ = await asyncio.shield(asyncio.to_thread(process.communicate, msgspec.msgpack.encode(job)))
+    except asyncio.CancelledError:
+        process.kill()
+        raise
     if process.returncode:
         raise Unavailable(f"the scanner process exited with status {process.returncode}")
     return await asyncio.to_thread(msgspec.msgpack.decode, output, type=Result)

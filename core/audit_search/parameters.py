@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, ClassVar
@@ -11,7 +11,7 @@ import msgspec
 
 from holdfast.common.durations import parse_seconds
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
-from holdfast.core.audit_search.messages import HASH_PREFIX, Query, Result, format_time
+from holdfast.core.audit_search.messages import HASH_PREFIX, Group, Query, Result, format_time
 from holdfast.core.plugin import Duration, Field, HandlerContext, Text
 from holdfast.core.plugin.fields import DURATION_S_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -96,3 +96,11 @@ def describe_coverage(query: Query, result: Result) -> dict[str, Any]:
         "complete": not result.gaps,
         "gaps": msgspec.to_builtins(result.gaps),
     }
+
+
+def describe_groups(fields: Sequence[str], groups: Sequence[Group]) -> list[dict[str, Any]]:
+    """Return groups as response objects. fields: the names of the leading values of their keys."""
+    return [
+        dict(zip(fields, group.key, strict=False), count=group.count, first=group.first, last=group.last)
+        for group in groups
+    ]

@@ -45,6 +45,8 @@ _GROUP_BYTES_MAX = 4 * 1024 * 1024
 _NEEDLE_CHOICE_CHUNKS = 64
 """The rarest needle is chosen again after this many chunks."""
 
+_TYPE_OFFSET = len('{"time":"2026-03-22T02:24:06.945319000Z",')
+
 _NICE = 5
 
 
@@ -149,20 +151,17 @@ class _Scan:
         return ""
 
     def _search_chunk(self, data: bytes, begin: int, end: int) -> None:
-        """Parse the lines that contain the needle, and collect those that match."""
+        """Parse the lines that contain the needle, last first, and collect those that match."""
         if self._chunks % _NEEDLE_CHOICE_CHUNKS == 0:
             self._needle = min(self._matcher.needles, key=lambda needle: (data.count(needle), -len(needle)))
         self._chunks += 1
-        needle, texts, position = self._needle, [], begin
-        while (found := data.find(needle, position, end)) >= 0:
-            start = data.rfind(b"\n", position, found) + 1 or position
-            position = data.find(b"\n", found) + 1
-            texts.append(data[start : position - 1])
-        query, matches, add = self._query, self._matcher.matches, self._collector.add
+        needle, query, matches, add = self._needle, self._query, self._matcher.matches, self._collector.add
         skip_requests = query.filter.type in ("response", "event")
-        for text in reversed(texts):
-            if skip_requests and text.startswith(b'"type":"request"', 41):  # the type follows the time
+        while (found := data.rfind(needle, begin, end)) >= 0:
+            end = data.rfind(b"\n", begin, found) + 1 or begin  # the start of this line
+            if skip_requests and data.startswith(b'"type":"request"', end + _TYPE_OFFSET):
                 continue
+            text = data[end : data.find(b"\n", found)]
             try:
                 line = parse_line(text)
                 if not (query.start <= line.time < query.end and matches(line)):

@@ -19,7 +19,7 @@ import msgspec
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
@@ -134,19 +134,32 @@ class StoredPolicies:
             rules: Sequence[Rule] = await run(read, text)
             return rules
 
+    async def compile_draft(self, name: str, text: str) -> Acl:
+        """Compile a policy document that is not stored. Raises InvalidArgument with the line and column."""
+        await self.parse(text)
+        async with self._thread_for(len(text), _TEXT_IN_LOOP_MAX) as run:
+            draft: Acl = await run(_compile, name, text)
+            return draft
+
+    async def combine(self, txn: Transaction, scope: Scope, names: Sequence[str], *drafts: Acl) -> Acl:
+        """Return the union of the named policies and some drafts, with their templates not rendered."""
+        acls = list(drafts)
+        for name in dict.fromkeys(names):
+            load = partial(self._load, scope, name)
+            acls.append(await txn.cached(("policy", scope.uuid, name), load, expansion=_EXPANSION))
+            if len(acls) % _POLICIES_PER_ITERATION_MAX == 0:
+                await asyncio.sleep(0)
+        return Acl.union([acl for acl in acls if isinstance(acl, _Blocking)] or acls)
+
+    async def render(self, acl: Acl, patterns: Callable[[], Filled]) -> Acl:
+        """Add an ACL's rendered templates without caching the result, in a thread if there are many."""
+        async with self._thread_for(len(acl.unfilled), _RULES_IN_LOOP_MAX) as run:
+            rendered: Acl = await run(lambda: acl.filled(patterns()))
+            return rendered
+
     def _union(self, txn: Transaction, scope: Scope, names: tuple[str, ...]) -> Awaitable[Acl]:
-        """Return the named policies with their templates not rendered."""
-
-        async def combine(part: Transaction) -> Acl:
-            acls: list[Acl] = []
-            for name in dict.fromkeys(names):
-                load = partial(self._load, scope, name)
-                acls.append(await part.cached(("policy", scope.uuid, name), load, expansion=_EXPANSION))
-                if len(acls) % _POLICIES_PER_ITERATION_MAX == 0:
-                    await asyncio.sleep(0)
-            return Acl.union([acl for acl in acls if isinstance(acl, _Blocking)] or acls)
-
-        return txn.cached(("policies", scope.uuid, names), combine)
+        """Return the cached union of the named policies."""
+        return txn.cached(("policies", scope.uuid, names), lambda part: self.combine(part, scope, names))
 
     async def _render(self, txn: Transaction, scope: Scope, names: tuple[str, ...], acl: Acl, subject: Subject) -> Acl:
         """Return the named policies' combined rules (`acl`), with templated paths rendered for a caller's identity."""

@@ -66,7 +66,9 @@ class Session:
     def describe(self, hasher: Hasher, token: str) -> AuditCaller:
         """Return the caller part of this token's audit entries."""
         if self._audit_caller is None or self._hasher is not hasher:
-            self._audit_caller = describe_caller(hasher, token, self.token.entry, self.identity_policies)
+            self._audit_caller = describe_caller(
+                hasher, token, self.token.entry, self.identity_policies, self.token.scope.id
+            )
             self._hasher = hasher
         return self._audit_caller
 

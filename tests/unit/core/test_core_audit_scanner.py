@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import json
 import math
 import os
 import random
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -148,6 +150,21 @@ async def test_the_scanner_process_returns_the_same_result(log: Path) -> None:
     query = Query(filter=Filter(path="secret/1"), start=START, end=shift(START, REQUESTS), limit=5, interval_s=60)
     job = ScanJob(file=str(log), query=query, deadline=1e12)
     assert await scan_in_process(job) == scanner.scan(job)
+
+
+async def test_a_cancelled_search_kills_its_scanner(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    processes: list[subprocess.Popen[bytes]] = []
+
+    def start_stopped(*arguments: Any, **options: Any) -> subprocess.Popen[bytes]:
+        processes.append(subprocess.Popen(*arguments, **options))
+        processes[0].send_signal(signal.SIGSTOP)  # as if its disk hung
+        return processes[0]
+
+    monkeypatch.setattr("holdfast.core.audit_search.node.Popen", start_stopped)
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await scan_in_process(ScanJob(file=str(log), query=Query(filter=Filter(), start="", end=""), deadline=0))
+    assert await asyncio.to_thread(processes[0].wait, 60) == -signal.SIGKILL
 
 
 def test_the_scanner_imports_nothing_else_of_the_node() -> None:

@@ -1,0 +1,82 @@
+"""Audit search and access analysis on real nodes with worker processes, through the `holdfast` command."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.command import Holdfast
+from support.released import install
+from support.running import configured, eventually, running_cluster
+
+SECRET = "secret/data/billing/db"
+
+
+@pytest.mark.slow
+def test_a_search_covers_every_node_and_names_those_that_it_cannot(tmp_path: Path) -> None:
+    with running_cluster(3, configured(workers=1)) as running:
+        holdfast, nodes = Holdfast(running), running.cluster.nodes
+        assert "holdfast audit enable file" in holdfast.run("audit search").err
+        holdfast(f"audit enable file file_path={tmp_path}/{{node_id}}.log")
+        holdfast("kv put secret/billing/db password=-", stdin="s3cr3t")
+        holdfast("policy write billing -", stdin='path "secret/data/billing/*" { capabilities = ["read"] }')
+        auth = holdfast.json("token create -policy=billing -display-name=web")["auth"]
+        for node in nodes:
+            holdfast(f"read -address={node.api_address} {SECRET}", HOLDFAST_TOKEN=auth["client_token"])
+        assert any(SECRET in file.read_text() for file in tmp_path.glob("*.worker-1.log"))
+
+        reads = f"audit search -path={SECRET} -operation=read"
+        found = holdfast.json(reads, f"-accessor={auth['accessor']}", "-remote-address=127.0.0.0/8")
+        assert [entry["node"] for entry in found["entries"]] == [node.node_id for node in reversed(nodes)]
+        assert [gap["reason"] for gap in found["gaps"]] == ["not_enabled"]
+        *_, more = holdfast(reads, "-limit=2").splitlines()
+        assert holdfast(reads, *more.split()[-2:]).count("token-web") == 1
+        counts = holdfast(reads, "-buckets=2", "-group-by=node")
+        assert counts.endswith("Total: 3.")
+        assert all(node.node_id in counts for node in nodes)
+        assert auth["accessor"] in holdfast("policy who-can secret/billing/db")
+        assert [SECRET, "3"] in [
+            line.split()[:2] for line in holdfast("token analyze -", stdin=auth["client_token"]).splitlines()
+        ]
+        assert "3 newly denied" in holdfast("policy simulate billing -", stdin='path "a" { capabilities = ["read"] }')
+        assert holdfast("policy validate -", stdin='\npath "a" {}', code=2).startswith("-:2:1: error: the rule grants")
+
+        leader = running.cluster.wait_serving()
+        other = next(node for node in nodes if node is not leader)
+
+        def gap() -> list[str]:
+            result = holdfast.json(reads, f"-address={leader.api_address}")
+            assert len(result["entries"]) == len(result["nodes"]) == 2
+            return [gap["reason"] for gap in result["gaps"] if gap["node"] == other.node_id]
+
+        other.kill()
+        assert gap() == ["unreachable"]
+        assert f"not covered: {other.node_id}" in holdfast.run(reads, f"-address={leader.api_address}").err
+        other.start()
+        eventually(lambda: gap() == ["sealed"], "the restarted node is reported as sealed")
+
+
+@pytest.mark.slow
+def test_during_an_upgrade_old_entries_are_found_and_old_nodes_are_named(tmp_path: Path) -> None:
+    with running_cluster(2, lambda cluster: [install(node, "0.2.0") for node in cluster.nodes]) as running:
+        holdfast, (upgraded, old) = Holdfast(running), running.cluster.nodes
+        holdfast(f"audit enable file file_path={tmp_path}/{{node_id}}.log")
+        holdfast("kv put secret/billing/db password=-", stdin="s3cr3t")
+        holdfast(f"read -address={upgraded.api_address} {SECRET}")
+        upgraded.stop()
+        install(upgraded, None)
+        upgraded.start()
+        running.cluster.wait_listening()
+        running.unseal(upgraded)
+        running.cluster.wait_serving()
+        search = f"audit search -address={upgraded.api_address} -path={SECRET} -operation=read"
+
+        def search_both() -> Any:
+            result = holdfast.json(search, "-remote-address=127.0.0.0/8")
+            return result if result["gaps"][-1]["reason"] != "unreachable" else None
+
+        found = eventually(search_both, "the nodes are connected")
+        assert [entry["display_name"] for entry in found["entries"]] == ["root"]
+        gaps = [(gap["node"], gap["reason"]) for gap in found["gaps"]]
+        assert gaps == [("", "not_enabled"), (old.node_id, "older_release")]
