@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from holdfast.benchmarks.audit_search import audit_search
 from holdfast.benchmarks.browsing import browse
 from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.fleet.command import fleet
@@ -33,6 +34,7 @@ def main() -> None:
       holdfast-bench browse
       holdfast-bench requests
       holdfast-bench stalls
+      holdfast-bench audit-search
       holdfast-bench consensus --format=json
       holdfast-bench replication --secrets 100000
       holdfast-bench vault-snapshot
@@ -50,6 +52,7 @@ main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
 main.add_command(stalls)
+main.add_command(audit_search)
 main.add_command(vault_snapshot)
 
 if __name__ == "__main__":
