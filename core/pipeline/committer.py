@@ -16,6 +16,7 @@ from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
+    AlreadyExists,
     Conflict,
     HoldfastError,
     InvalidArgument,
@@ -188,7 +189,7 @@ class Committer:
             return await recorder.open(known)
         try:
             txn, response = await self.evaluate_optimistically(call, evaluate, begun)
-        except (Unauthenticated, InvalidArgument, NotFound):
+        except (Unauthenticated, InvalidArgument, NotFound, AlreadyExists, Conflict):
             if recorder is not None and await self._consensus.duplicate_of(recorder.key) is not None:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
             raise
