@@ -16,10 +16,8 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
 from holdfast.engines.kv.details import all_details
 from holdfast.engines.kv.records import (
     DELETED,
-    SECRET_ID_BYTES,
     decode_secret,
     load_for_update,
-    moved_key,
     not_found,
     remove,
     version_data_key,
@@ -86,9 +84,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         )
     secret = decode_secret(backup.secret)
     assert isinstance(secret, Secret)
-    if await view.get(moved_key(secret)) is not None:  # the original still uses the id, at another path
-        secret = msgspec.structs.replace(secret.with_version_ids(), id=ctx.random_bytes(SECRET_ID_BYTES).hex())
-    view.put(f"meta/{backup.path}", secret.encode())
+    view.put(f"meta/{backup.path}", backup.secret)
     if backup.policy:
         view.put(f"policy/{secret.id}", backup.policy)
     for number, body in backup.data.items():

@@ -10,14 +10,14 @@ false "no": when a bucket has dropped an entry, all of its paths count as erased
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 import msgspec
 
 from holdfast.core.mounts.scope import RETAINED
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.records import decoded, find, save
 
 ENTRIES_MAX = 32
 """The number of paths in one bucket. The 256 buckets remember about 8,000 paths."""
@@ -49,6 +49,13 @@ async def record_erasure(view: StorageView, path: str, written: datetime, now: d
         dropped = erasures.pop(next(iter(erasures))).time
         forgotten = max(dropped, forgotten or dropped)
     save(view, key, _Bucket(erasures=erasures, forgotten=forgotten))
+
+
+async def copy_erasure(read: Callable[[str], bytes | None], view: StorageView, path: str) -> None:
+    """Record a path's erasures from another copy of the mount. read: returns that copy's record under a storage key."""
+    key, name = _locate(path)
+    if (erasure := (decoded(_Bucket, read(key)) or _Bucket()).erasures.get(name)) is not None:
+        await record_erasure(view, path, erasure.written, erasure.time)
 
 
 async def may_be_erased(

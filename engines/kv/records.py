@@ -5,7 +5,6 @@ versions/<id>/<number>   the data of one version, in a `Form`
 accessed/<id>            the date on which the secret's value was last read
 policy/<id>              the secret's resource policy, if it has one
 purge/<hour>/<id>        the path of a deleted, recoverable secret; <hour> is its purge time in hours since 1970
-moved/<id>               marks a secret that was moved, so that a backup from its former path gets another id
 retained/erased/<hash>   which values were destroyed or purged (`erasures.py`)
 config                   the mount's configuration (`secret.MountSettings`), once it has been written
 
@@ -113,7 +112,6 @@ async def remove(view: StorageView, path: str, secret: Secret, now: datetime) ->
     await record_erasure(view, path, secret.last_written, now)
     if not secret.id:  # an unversioned secret has no other records
         return
-    view.delete(moved_key(secret))
     accesses.delete_access_date(view, secret)
     drop(view, secret, secret.stored_versions())
     if secret.purged is not None:
@@ -122,11 +120,6 @@ async def remove(view: StorageView, path: str, secret: Secret, now: datetime) ->
         view.delete(f"policy/{secret.id}")
     if secret.rotates:
         view.delete(f"rotation/{secret.id}")
-
-
-def moved_key(secret: Secret) -> str:
-    """Return the storage key that exists while a secret has the id that it had at another path."""
-    return f"moved/{secret.id}"
 
 
 def purge_index_key(secret: Secret, purged: datetime) -> str:

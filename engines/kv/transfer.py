@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Operation, Response, StorageView, Text
+from holdfast.core.plugin import Field, HandlerContext, Operation, Response, StorageView, Text
 from holdfast.core.plugin.delegation import Delegate
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.bulk import (
@@ -30,13 +30,11 @@ from holdfast.engines.kv.bulk import (
     walk_as_caller,
 )
 from holdfast.engines.kv.contents import Content
-from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.folder_walk import Cursor
 from holdfast.engines.kv.last_access import copy_access_date
 from holdfast.engines.kv.records import (
     DELETED,
     SECRET_ID_BYTES,
-    moved_key,
     not_found,
     read_content,
     read_settings,
@@ -316,8 +314,7 @@ class _Transfer:
             if error.field != "data":
                 raise
             raise InvalidArgument(
-                "the secret's versions together are too large for one atomic write: destroy some old versions, or move"
-                " the secret within its mount"
+                "the secret's versions together are too large for one atomic write: destroy some old versions first"
             ) from None
         return transferred
 
@@ -327,26 +324,11 @@ class _Transfer:
         old, new = self._source.view, self._destination.view
         if rotation is not None:
             delete_rotation(old, secret.id, rotation)
-        if secret.id and self._source == self._destination and await old.feature_level() >= FeatureLevel.V0_3:
-            await self._rename(source, destination, secret)
-            moved = secret
-        else:
-            moved = await self._write(source, destination, secret, transferred)
-            await copy_access_date(old, secret, new, moved)
-            await remove(old, source, secret, self._ctx.now)
+        moved = await self._write(source, destination, secret, transferred)
+        await copy_access_date(old, secret, new, moved)
+        await remove(old, source, secret, self._ctx.now)
         if rotation is not None:
             save_rotation(new, moved.id, None, _with_path(rotation, destination, secret, moved))
-
-    async def _rename(self, source: str, destination: str, secret: Secret) -> None:
-        """Move a secret within its mount. Its data stays under its id, so its size does not matter."""
-        view = self._source.view
-        view.delete(f"meta/{source}")
-        view.put(f"meta/{destination}", secret.encode())
-        view.put(moved_key(secret), b"")
-        await record_erasure(view, source, secret.last_written, self._ctx.now)
-        if secret.current in secret.stored_versions():  # rewritten, so that watches report a written version
-            key = version_data_key(secret, secret.current)
-            view.put(key, await _required(view, key))
 
     async def _notes(self, rotation: Rotation | None) -> list[str]:
         old, new = await read_settings(self._source.view), await read_settings(self._destination.view)

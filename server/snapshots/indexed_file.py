@@ -83,7 +83,10 @@ class IndexedFile:
         return None
 
     async def _load_block(self, number: int) -> tuple[list[bytes], list[bytes]]:
-        records = self._cache.pop(number, None) or await asyncio.to_thread(self._read_block, self._blocks[number])
+        if number in self._cache:
+            records = self._cache.pop(number)
+        else:
+            records = await asyncio.to_thread(self._read_block, self._blocks[number])
         self._cache[number] = records
         if len(self._cache) > _CACHED_BLOCKS_MAX:
             self._cache.popitem(last=False)

@@ -47,6 +47,8 @@ NAME = "gondola"
 
 NAMESPACES = ("", "team")
 
+_TIME = "2026-01-01T00:00:00Z"
+
 _CAPTURE = re.compile(r"\{[a-z_]+(\.\.\.)?\}")
 
 
@@ -157,7 +159,18 @@ def fitting(fields: Mapping[str, Field]) -> dict[str, Any]:
 def _taken(field: Field, name: str) -> Any:
     members = getattr(field, "members", None)
     inner = () if members is None else (fitting(members), [fitting(members)])
-    for value in (*getattr(field, "choices", ()), *inner, "x", 1, "10.0.0.0/8", "eA==", "0" * 64, {"x": "x"}, ["x"]):
+    for value in (
+        *getattr(field, "choices", ()),
+        *inner,
+        "x",
+        1,
+        "10.0.0.0/8",
+        "eA==",
+        "0" * 64,
+        {"x": "x"},
+        ["x"],
+        _TIME,
+    ):
         try:
             field.read(value, name)
         except InvalidArgument:

@@ -66,7 +66,7 @@ class _Report:
 @mount_option
 @yes_option
 @pass_app
-def restore(app: App, path: str, at: str, snapshot: str, mount: str, **flags: bool) -> None:
+def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags: bool) -> None:
     """Restore a secret, folder or mount to an earlier time.
 
     A PATH that ends in / is a folder or a mount. Earlier values are written as new versions, and secrets that had no
@@ -80,7 +80,7 @@ def restore(app: App, path: str, at: str, snapshot: str, mount: str, **flags: bo
       holdfast kv restore -at="2026-03-22 14:05 UTC" -snapshot=holdfast.hfsnap secret/
     """
     moment = timestamp(parse_time(at, datetime.now(UTC), field="-at"))
-    parameters = {"path": full_path(mount, path), "at": moment, "snapshot": snapshot}
+    parameters: dict[str, Any] = {"path": full_path(mount, path), "at": moment, "snapshot": snapshot}
     parameters |= {name: True for name in ("keep_newer", "recover_destroyed") if flags[name]}
     report = _Report()
     with app.client() as client:

@@ -13,9 +13,11 @@ from typing import Any, cast
 
 from msgspec.structs import replace
 
+from holdfast.core.mounts.scope import RETAINED
 from holdfast.core.plugin import StorageView
 from holdfast.engines.kv import records
 from holdfast.engines.kv.contents import Content, Form
+from holdfast.engines.kv.erasures import copy_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
 from holdfast.proto.errors import FailedPrecondition, NotFound
@@ -24,6 +26,13 @@ from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
 META = "meta/"
+
+
+class _PlannedView:
+    """The part of a storage view that removing a secret needs. It reads the present state and writes to a plan."""
+
+    def __init__(self, view: StorageView, plan: Plan) -> None:
+        self.get, self.put, self.delete = view.get, plan.put, plan.delete
 
 
 @dataclass(frozen=True)
@@ -82,9 +91,10 @@ class RetainedSecret:
         present = records.decode_secret(present_record)
         changed = present is not None and self._changed_at_primary(present, ours)
         plan = Plan("delete" if ours is None else "write", conflict=CHANGED_AT_PRIMARY if changed else "")
+        planned = cast("StorageView", _PlannedView(view, plan))
         if ours is None or record is None:
             assert present is not None
-            self._remove(plan, present)
+            await records.remove(planned, self.name, present, now)
         elif ours.id and not versioned:
             plan.blocked = "the mount has no versions at the primary: run `holdfast kv enable-versioning` there first"
         elif not ours.id and (present is None or not present.id):
@@ -95,6 +105,8 @@ class RetainedSecret:
             plan.conflict = MAYBE_REMOVED_AT_PRIMARY if present is None else CHANGED_AT_PRIMARY
             if not self._merge(plan, ours, present_record, await records.read_settings(view), now):
                 return None
+        if ours is not None:
+            await copy_erasure(lambda path: self.retained.value(self.mount + path), planned, self.name)
         plan.writes = {self.mount + path: value for path, value in plan.writes.items()}
         return plan
 
@@ -112,12 +124,6 @@ class RetainedSecret:
             if not retained and (present is None or await view.get(path) is None):
                 return False
         return True
-
-    def _remove(self, plan: Plan, present: Secret) -> None:
-        if present.id:
-            records.remove(cast("StorageView", plan), self.name, present)  # which only deletes
-        else:
-            plan.delete(META + self.name)
 
     def _replace(self, plan: Plan, ours: Secret, present: Secret | None) -> None:
         needed = _dependencies(ours)
@@ -181,7 +187,7 @@ def belongs_to_a_secret(path: str, owners: set[str], *, deleted: bool) -> bool:
     folder, _, rest = path.partition("/")
     if folder in ("policy", "rotation"):  # these can also change without the metadata
         return deleted or rest in owners
-    return folder in ("meta", "versions", "accessed", records.PURGE)
+    return folder in ("meta", "versions", "accessed", records.PURGE, RETAINED)
 
 
 def _modified(secret: Secret) -> datetime:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import Any
 
 import pytest
-from support.feature_levels import set_level
+from support.core_node import request_id
 from support.kv_rig import ALL, KvRig, rule
 
 from holdfast.engines.kv import KvEngine
@@ -18,7 +19,6 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
-from holdfast.storage.feature_level import FeatureLevel
 
 CLIENT = "10.0.0.1:4000"
 EVERYTHING = rule("secret/*") + rule("other/*")
@@ -35,12 +35,9 @@ def denial(action: str) -> dict[str, str]:
     return {"policy": json.dumps({"Statement": statement})}
 
 
-@pytest.mark.parametrize(
-    ("mount", "level"), [("secret", FeatureLevel.V0_3), ("secret", min(FeatureLevel)), ("other", FeatureLevel.V0_3)]
-)
-async def test_a_move_keeps_history_attributes_and_restrictions(mount: str, level: FeatureLevel) -> None:
+@pytest.mark.parametrize("mount", ["secret", "other"])
+async def test_a_move_keeps_history_attributes_and_restrictions(mount: str) -> None:
     rig = await KvRig().start()
-    await set_level(rig.node, level)
     await rig.write("transit/keys/k")
     await rig.put("secret/a", "destroyed", "deleted")
     await rig.write("secret/data/a", {"text": "off", "enabled": False, "content_type": "text/plain", "tags": {"t": ""}})
@@ -242,7 +239,20 @@ async def test_a_write_during_a_move_is_not_lost() -> None:
         await move(rig, "other/a", "secret/b")
 
 
-async def test_large_secrets_get_pages_of_their_own_and_move_within_a_mount_at_any_size() -> None:
+async def test_a_retry_that_overlaps_its_first_attempt_gets_the_same_response() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1", "2", "3")
+    imported = {"secrets": [{"path": str(n), "versions": [{"version": 1, "data": {}}]} for n in range(100, 0, -1)]}
+    requests = ("sys/kv/move", {"source": "secret/a", "destination": "other/a"}), ("other/import", imported)
+    for sequence, (path, data) in enumerate(requests):
+        first = asyncio.ensure_future(rig.write(path, data, request_id=request_id(sequence)))
+        for _ in range(6):
+            await asyncio.sleep(0)
+        assert not first.done()
+        assert await rig.write(path, data, request_id=request_id(sequence)) == await first
+
+
+async def test_large_secrets_get_pages_of_their_own_and_one_that_is_too_large_stays() -> None:
     rig = await KvRig().start()
     for name, versions in (("a", 2), ("b", 2), ("c", 3)):
         await rig.put(f"secret/old/{name}", *["x" * 800_000] * versions)
@@ -250,7 +260,7 @@ async def test_large_secrets_get_pages_of_their_own_and_move_within_a_mount_at_a
     (failed,) = (result for result in results if result["status"] == "failed")
     assert "too large" in failed["error"]
     assert await rig.names("other") == ["a", "b"]
-    await move(rig, "secret/old/c", "secret/c")
+    assert await rig.names("secret") == ["old/c"]
 
 
 async def test_a_folder_cannot_be_moved_into_itself() -> None:

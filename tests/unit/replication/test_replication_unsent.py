@@ -15,6 +15,7 @@ from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.engines.kv.erasures import may_be_erased
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound, Unauthenticated
@@ -329,3 +330,24 @@ async def test_two_retentions_at_the_same_fork_are_both_listed() -> None:
     sites.parts = lambda: parts  # type: ignore[method-assign]
     changes = (await sites.unsent.list_changes("sys/policies/acl/app")).changes
     assert [change["action"] for change in changes] == ["write", "write"]
+
+
+async def test_reapplied_purges_and_destroys_are_logged_for_point_in_time_restores() -> None:
+    sites = await Failover.start()
+    london, paris, names = sites.london, sites.paris, ("purged", "destroyed", "written")
+    written = london.runtime.now()
+    for name in names:
+        await put(london, f"secret/{name}", "1")
+    await sites.promote()
+    await london.ask("delete", "secret/metadata/purged")
+    await london.ask("update", "secret/destroy/destroyed", {"versions": [1]})
+    await put(london, "secret/written", "2")
+    assert (await sites.listed()).keys() == {f"secret/{name}" for name in names}
+    await sites.unsent.apply()
+    uuid = (await paris.ask("read", "sys/mounts/secret"))["uuid"]
+    view = Transaction(paris.consensus, paris.barrier).view(f"shared/mount/{uuid}")
+    assert [await may_be_erased([view], name, existed=written, written=written) for name in names] == [
+        True,
+        True,
+        False,
+    ]
