@@ -350,13 +350,18 @@ def _compile(engine: Engine, *, system: bool = False) -> _Patterns:
 
 def _public(patterns: _Patterns) -> list[PathSpec]:
     """Return the declared paths, except those that only an import uses."""
-    return [spec for _, spec in patterns if not all(operation.imports for operation in spec.operations.values())]
+    return [spec for _, spec in patterns if not _is_import_only(spec)]
+
+
+def _is_import_only(spec: PathSpec) -> bool:
+    return all(operation.imports for operation in spec.operations.values())
 
 
 def _match(patterns: _Patterns, path: Sequence[str], operation: Operation) -> tuple[PathSpec, Mapping[str, str]]:
     for pattern, spec in patterns:
         fields = pattern.match(path, operation)
-        if fields is not None:
+        # A path that only an import uses must not change the response to any other operation.
+        if fields is not None and (operation in spec.operations or not _is_import_only(spec)):
             return spec, fields
     raise NotFound(
         "the mount has no such path: see `holdfast path-help` for the paths that it supports", details=NO_ROUTE

@@ -90,6 +90,7 @@ from holdfast.engines.kv.rotation import Rotation
 from holdfast.engines.kv.rotation_paths import ROTATION_PATHS
 from holdfast.engines.kv.search import SEARCH, SearchingLister
 from holdfast.engines.kv.secret import Secret
+from holdfast.engines.kv.snapshot_import import UNVERSIONED_IMPORT_PATH, VERSIONED_IMPORT_PATH
 from holdfast.engines.kv.unversioned import UnversionedEngine
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -121,7 +122,7 @@ class KvEngine:
         return "kv"
 
     def paths(self) -> Sequence[PathSpec]:
-        return _SERVING
+        return (*_SERVING, VERSIONED_IMPORT_PATH)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Rotate secrets that are due, and purge deleted secrets whose recovery window has expired."""
@@ -160,7 +161,7 @@ class KvEngine:
         return _PLAIN_ENGINE if _version_of(options) == PLAIN else self
 
 
-_PLAIN_ENGINE = UnversionedEngine()
+_PLAIN_ENGINE = UnversionedEngine(UNVERSIONED_IMPORT_PATH)
 
 
 def _version_of(options: Mapping[str, str]) -> str:

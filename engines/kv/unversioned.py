@@ -42,6 +42,11 @@ class UnversionedSecret(msgspec.Struct, frozen=True, array_like=True):
         return msgspec.msgpack.encode(self)
 
 
+def encode_unversioned(data: bytes, written: datetime) -> bytes:
+    """Return the record of an unversioned secret whose data is the JSON `data`."""
+    return UnversionedSecret(_FORMAT, written, data).encode()
+
+
 def is_unversioned(record: bytes) -> bool:
     """Return whether a record is an unversioned secret (a MessagePack array of three elements)."""
     return record[:1] == b"\x93"
@@ -63,12 +68,15 @@ class UnversionedEngine:
 
     help = "Unversioned secrets, compatible with Vault's KV version 1. A write replaces the secret."
 
+    def __init__(self, *extra_paths: PathSpec) -> None:
+        self._extra_paths = extra_paths
+
     @property
     def type(self) -> str:
         return "kv"
 
     def paths(self) -> Sequence[PathSpec]:
-        return _SERVING
+        return (*_SERVING, *self._extra_paths)
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -106,7 +114,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
         raise InvalidArgument("the request has no data: send at least one key-value pair", field="data")
     encoded = await encode_data(dict(ctx.data))
-    view.put(_path(ctx.fields), UnversionedSecret(_FORMAT, ctx.now, encoded).encode())
+    view.put(_path(ctx.fields), encode_unversioned(encoded, ctx.now))
     return Response()
 
 

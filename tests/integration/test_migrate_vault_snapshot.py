@@ -1,22 +1,33 @@
 """`holdfast migrate vault-snapshot` with a snapshot of a real Vault. The tests are in the package `vault_snapshot`.
 
 They are collected here because test files are distributed to workers, and each worker would need its own Vault.
+
+To test another source, set SNAPSHOT_SOURCE to the path of its program, such as OpenBao's. With two paths separated by a
+colon, the first program writes the data, and the second takes the snapshot after an upgrade.
 """
 
 import contextlib
 import importlib
+import os
 import pkgutil
+import signal
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.command import Holdfast
 from support.running import Running, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
+from holdfast.client.cli.migrate.snapshot_output import as_json
+from holdfast.client.migration.snapshot import importer
+
 pytestmark = pytest.mark.slow
+
+_SOURCE, _, _UPGRADE = os.environ.get("SNAPSHOT_SOURCE", "").partition(":")
 
 _PACKAGE = "integration.vault_snapshot"
 pytest.register_assert_rewrite(_PACKAGE)
@@ -37,7 +48,11 @@ globals().update({test_class.__name__: test_class for test_class in sorted(_CLAS
 
 @dataclass(frozen=True)
 class Imported:
-    """The finished import. `held` has the result of each area's `fill`, and `report` is the command's JSON output."""
+    """The finished import. `held` has the result of each area's `fill`, and `report` is the command's JSON output.
+
+    The import ran twice. The first run was interrupted after its last step, with the report `interrupted_report`, and
+    `interrupted_status` is the HTTP status of a read with Vault's root token between the runs.
+    """
 
     running: Running
     holdfast: Holdfast
@@ -45,6 +60,8 @@ class Imported:
     held: dict[str, Any]
     exit_code: int
     report: dict[str, Any]
+    interrupted_report: dict[str, Any]
+    interrupted_status: int
 
     def findings(self, prefix: str = "") -> list[dict[str, str]]:
         """Return the findings about objects whose names begin with `prefix`."""
@@ -53,7 +70,7 @@ class Imported:
 
 @pytest.fixture(scope="module")
 def vault() -> Iterator[RaftVault]:
-    with raft_vault() as server:
+    with raft_vault(_SOURCE) as server:
         yield server
 
 
@@ -62,13 +79,24 @@ def imported(request: pytest.FixtureRequest, vault: RaftVault) -> Iterator[Impor
     selected = {item.cls.__module__ for item in request.session.items if getattr(item, "cls", None)}
     with contextlib.ExitStack() as stack:
         held = {area.__name__: area.fill(vault, stack) for area in AREAS if area.__name__ in selected}
+        if _UPGRADE:
+            vault.stop()
+            vault.start(_UPGRADE)
         snapshot = vault.save_snapshot(vault.directory / "vault.snap")
         running = stack.enter_context(running_cluster(1))
         holdfast = Holdfast(running)
-        ended = holdfast.run("-format=json migrate vault-snapshot", str(snapshot), stdin="\n".join(vault.keys[1:]))
+        command, keys = ("-format=json migrate vault-snapshot", str(snapshot)), "\n".join(vault.keys[1:])
+        with mock.patch.object(importer, "finish_import", side_effect=KeyboardInterrupt) as finish:
+            ended = holdfast.run(*command, stdin=keys)
+        assert ended.code == -signal.SIGINT, ended.err
+        assert "Run the same command again" in ended.err
+        with contextlib.closing(Api.of_cluster(running)) as api:
+            status = api.request("GET", "sys/mounts", token=vault.token).status_code
+        ended = holdfast.run(*command, stdin=keys)
         assert ended.out, ended.err
         print(ended.out)
-        yield Imported(running, holdfast, snapshot, held, ended.code, ended.json)
+        interrupted = as_json(finish.call_args.args[1])
+        yield Imported(running, holdfast, snapshot, held, ended.code, ended.json, interrupted, status)
 
 
 @pytest.fixture(scope="module")

@@ -66,30 +66,36 @@ class Api:
 class RaftVault(Api):
     """One Vault node. `keys` are its three unseal keys in base64, of which two are needed, or its recovery keys."""
 
-    def __init__(self, directory: Path, seal: str) -> None:
-        port, cluster_port = free_ports(2)
-        super().__init__(f"http://{LOOPBACK}:{port}")
+    def __init__(self, directory: Path, seal: str, storage: str) -> None:
+        self._ports = free_ports(2)
+        super().__init__(f"http://{LOOPBACK}:{self._ports[0]}")
         self.directory = directory
         self.config_file = directory / "vault.hcl"
         self.keys: list[str] = []
-        self._auto_unseal = bool(seal)
+        self._seal = seal
         self._process: subprocess.Popen[bytes] | None = None
-        (directory / "data").mkdir()
+        self.configure(storage)
+
+    def storage_settings(self, storage: str) -> str:
+        """Return the body of the storage stanza for "raft" or "file"."""
+        (self.directory / storage).mkdir(exist_ok=True)
+        return f'{{ path = "{self.directory / storage}"\n performance_multiplier = 1 }}'
+
+    def configure(self, storage: str) -> None:
+        """Write the configuration for the next start."""
+        port, cluster_port = self._ports
         self.config_file.write_text(f"""
             disable_mlock = true
             raw_storage_endpoint = true
             api_addr = "{self.url}"
             cluster_addr = "https://{LOOPBACK}:{cluster_port}"
-            storage "raft" {{
-              path = "{directory}/data"
-              performance_multiplier = 1
-            }}
+            storage "{storage}" {self.storage_settings(storage)}
             listener "tcp" {{
               address = "{LOOPBACK}:{port}"
               cluster_address = "{LOOPBACK}:{cluster_port}"
               tls_disable = true
             }}
-            {seal}
+            {self._seal}
         """)
 
     def start(self, program: str) -> None:
@@ -103,11 +109,11 @@ class RaftVault(Api):
             self._process = subprocess.Popen(command, env=environment, cwd=self.directory, stdout=log, stderr=log)
         eventually(lambda: self._status("sys/seal-status") == 200, "Vault listens")
         if not self.keys:
-            kind = "recovery" if self._auto_unseal else "secret"
+            kind = "recovery" if self._seal else "secret"
             created = self.write("sys/init", **{f"{kind}_shares": 3, f"{kind}_threshold": 2})
             self.token = created["root_token"]
-            self.keys = created["recovery_keys_base64" if self._auto_unseal else "keys_base64"]
-        for key in [] if self._auto_unseal else self.keys[:2]:
+            self.keys = created["recovery_keys_base64" if self._seal else "keys_base64"]
+        for key in [] if self._seal else self.keys[:2]:
             self.write("sys/unseal", key=key)
         eventually(lambda: self._status("sys/mounts") == 200, "Vault is active")
 
@@ -132,11 +138,11 @@ class RaftVault(Api):
 
 
 @contextlib.contextmanager
-def raft_vault(program: str = "", seal: str = "") -> Iterator[RaftVault]:
+def raft_vault(program: str = "", seal: str = "", storage: str = "raft") -> Iterator[RaftVault]:
     """Yield an initialized and unsealed Vault. `seal` is a seal stanza for auto-unseal."""
     program = program or vault_command()
     with tempfile.TemporaryDirectory(prefix="holdfast-test-") as directory:
-        vault = RaftVault(Path(directory), seal)
+        vault = RaftVault(Path(directory), seal, storage)
         try:
             vault.start(program)
             yield vault

@@ -10,6 +10,7 @@ from holdfast.client.migration.snapshot.scope import Scope, Step
 def translate(scope: Scope) -> Iterable[Step]:
     """Ignore the records that describe the source cluster and not its users' data."""
     scope.records.ignore(
+        "core/canary-keyring",
         "core/cluster/",
         "core/leader/",
         "core/master",

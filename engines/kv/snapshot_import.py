@@ -1,0 +1,112 @@
+"""The paths that store the secrets of a Vault snapshot. They work only during an import (`OperationSpec.imports`).
+
+Unlike `importing.py`, they reproduce Vault's state exactly, apply no retention, and are idempotent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import (
+    Field,
+    Handler,
+    HandlerContext,
+    Integer,
+    Object,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
+from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.json_data import encode_data
+from holdfast.core.request import PATH_BYTES_MAX
+from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
+from holdfast.engines.kv.importing import IMPORT, SECRETS_MAX, VERSION_NUMBER_MAX
+from holdfast.engines.kv.records import decode_secret, new_secret, version_data_key
+from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
+from holdfast.engines.kv.unversioned import encode_unversioned
+from holdfast.engines.kv.versions import Version
+from holdfast.proto.errors import InvalidArgument
+
+_YIELD_EVERY = 20
+"""How many secrets to import before yielding to the event loop."""
+
+_SETTINGS = {
+    name: SETTINGS[name] for name in ("max_versions", "cas_required", "delete_version_after", "custom_metadata")
+}
+_PATH = Text("The path of the secret, relative to the mount.", required=True, bytes_max=PATH_BYTES_MAX)
+
+_VERSIONED: Mapping[str, Field] = {
+    "path": _PATH,
+    "created_time": Timestamp("When the secret was created."),
+    "updated_time": Timestamp("When the secret was last updated."),
+    "oldest_version": Integer("The value of oldest_version in Vault.", default=0, maximum=VERSION_NUMBER_MAX),
+    "versions": dataclasses.replace(IMPORT["versions"], required=False),
+    **_SETTINGS,
+}
+_UNVERSIONED: Mapping[str, Field] = {"path": _PATH, "data": Object("The secret.", required=True, secret=True)}
+
+
+async def _import_versioned(ctx: HandlerContext, view: StorageView) -> Response:
+    """Store secrets. Versions are merged with those already stored, so a long history can span several requests."""
+    async for entry in _entries(ctx):
+        key = f"meta/{entry['path']}"
+        secret = decode_secret(await view.get(key)) or new_secret(ctx, entry["created_time"])
+        if not secret.id:
+            raise InvalidArgument("an unversioned secret exists at the path of an imported secret", field="secrets")
+        versions = dict(secret.versions)
+        for version in entry["versions"]:
+            number, data = version["version"], version["data"]
+            if version["destroyed"] == (data is not None):
+                raise InvalidArgument("each version must either have data or be destroyed", field="versions.data")
+            versions[number] = Version(version["created_time"] or ctx.now, version["deletion_time"], data is None)
+            if data is None:
+                view.delete(version_data_key(secret, number))
+            else:
+                view.put(version_data_key(secret, number), await encode_data(data))
+        if len(versions) > MAX_VERSIONS_LIMIT:
+            raise InvalidArgument(f"a secret can have at most {MAX_VERSIONS_LIMIT} versions", field="versions")
+        secret = msgspec.structs.replace(
+            secret,
+            updated=entry["updated_time"] or secret.updated,
+            newest=max(versions, default=0),
+            oldest=entry["oldest_version"],
+            versions=dict(sorted(versions.items())),
+            **settings(entry, _SETTINGS),
+        )
+        view.put(key, secret.encode())
+    return Response()
+
+
+async def _import_unversioned(ctx: HandlerContext, view: StorageView) -> Response:
+    async for entry in _entries(ctx):
+        view.put(f"meta/{entry['path']}", encode_unversioned(await encode_data(entry["data"]), ctx.now))
+    return Response()
+
+
+async def _entries(ctx: HandlerContext) -> AsyncIterator[Mapping[str, Any]]:
+    """Yield the secrets of a request, and let the event loop run between them."""
+    for index, entry in enumerate(ctx.data["secrets"], 1):
+        yield entry
+        if not index % _YIELD_EVERY:
+            await asyncio.sleep(0)
+
+
+def _declare(pattern: str, operation: Operation, handler: Handler, members: Mapping[str, Field]) -> PathSpec:
+    text = "Import secrets from a Vault snapshot."
+    fields = {"secrets": Objects("The secrets.", required=True, members=members, count_max=SECRETS_MAX)}
+    return PathSpec(pattern, {operation: OperationSpec(handler, text, fields, in_turn=False, imports=True)}, text)
+
+
+VERSIONED_IMPORT_PATH = _declare("import-snapshot", Operation.UPDATE, _import_versioned, _VERSIONED)
+
+UNVERSIONED_IMPORT_PATH = _declare("", Operation.PATCH, _import_unversioned, _UNVERSIONED)
+"""A PATCH of the mount itself, because every other path of an unversioned mount can be a secret's."""
