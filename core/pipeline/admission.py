@@ -200,8 +200,13 @@ class Admission:
         return tokens.check(known, now=self._runtime.now(), remote_address=call.request.remote_address)
 
     def has_session(self, request: Request, txn: Transaction) -> bool:
-        """Return whether the request's token is cached and valid. If it is not, only `recognize` can tell."""
+        """Return whether the request's token is cached and valid. If it is not, only `load_session` can tell."""
         return bool(request.token and self.decision_cache.find_session(request, txn.cache_peek, self._runtime.now()))
+
+    async def load_session(self, call: Call, txn: Transaction) -> None:
+        """Cache the session that the request will need. Raises Unauthenticated and PermissionDenied like `identify`."""
+        session = await self._session(call, txn)
+        tokens.check(session.token, now=self._runtime.now(), remote_address=call.request.remote_address)
 
     async def _look_up_token(self, token: str, txn: Transaction) -> AuthenticatedToken:
         """Return a stored token, expired or not. Raises Unauthenticated."""

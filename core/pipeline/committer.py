@@ -176,8 +176,10 @@ class Committer:
         again for another reason, such as a conflict over a record that it only reads.
         A write that changes nothing is proposed too, because only a proposal proves that its reads were current.
         """
-        recorder = None if call.request.request_id is None else call.recorder(self._gate())
-        unused_id = self._main is not None and call.own_id  # a worker hands retries over; this saves a round trip
+        request_id = call.request.request_id
+        recorder = None if request_id is None else call.recorder(self._gate())
+        # An id that this node has just generated has no record yet, and a worker hands retries over.
+        unused_id = request_id is not None and call.own_id and (self._main is not None or not request_id.age_ms)
         if (
             recorder is not None
             and not unused_id

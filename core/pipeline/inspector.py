@@ -31,7 +31,7 @@ class Inspector:
         try:
             txn = self._committer.transaction()
             if not self._admission.has_session(request, txn):
-                await self._admission.recognize(self._accept(request), txn)
+                await self._admission.load_session(self._accept(request), txn)
         except HoldfastError:
             return False
         return True

@@ -10,6 +10,7 @@ import msgspec
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import name_validation as names
@@ -58,6 +59,14 @@ class _Roles(Folder[Role]):
     def to_response(self, name: str, record: Role) -> dict[str, Any]:  # noqa: ARG002
         """Return the role in Vault's response format."""
         return role_to_response(record)
+
+    async def find(self, ctx: HandlerContext, view: StorageView) -> Role | None:
+        """Return the role that the request names, or None. Every issuance needs its role, so roles are cached."""
+        return await view.parsed(self._record_path(ctx), _decode_role)
+
+
+def _decode_role(record: bytes | None) -> Role | None:
+    return decoded(Role, record)
 
 
 ROLES = _Roles("roles", Role, name="The name of the role.", capture="role")

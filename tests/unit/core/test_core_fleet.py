@@ -139,6 +139,14 @@ async def test_the_values_that_a_session_was_built_from_do_not_evict_sessions() 
     assert load.call_count == 0
 
 
+async def test_the_load_shedder_and_the_request_share_one_token_lookup() -> None:
+    node, (token,) = await create_fleet("secret/*", ["a"])
+    with count(Admission, "_look_up_token") as look_up:
+        assert await node.core.inspector.knows_token(token, "")
+        await node.ask("read", "secret/data/a/x", token=token)
+    assert look_up.call_count == 1
+
+
 async def test_a_repeated_read_with_details_reads_only_the_data_and_is_audited_as_without_a_cache() -> None:
     device = Recording()
     node, (token,) = await create_fleet("secret/*", ["a"], audit=AuditBroker([device]))
