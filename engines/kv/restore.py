@@ -177,8 +177,14 @@ class _Restore:
                 with reading_snapshot():
                     async for name in walk_as_caller(self._delegate, mount, source.mount.view, folder, after):
                         yield Cursor(stage, name)
-        if self._ctx.data["snapshot"] != NONE and not await self._sources.all():
+        newest = max((source.snapshot.created for source in await self._sources.all()), default=None)
+        if newest is None and self._ctx.data["snapshot"] != NONE:
             self._warnings.append(_WITHOUT_SNAPSHOT if self._ctx.caller.sudo else _WITHOUT_SUDO)
+        elif newest is not None and newest < self._ctx.data["at"]:
+            self._warnings.append(
+                f"the snapshot is from {rfc3339(newest)}, so secrets that were created later and have since lost their"
+                " metadata or their mount are not found"
+            )
 
     async def _was_found(self, mount: KvMount, name: str, stage: int) -> bool:
         """Return whether a walk before this stage has found a secret or a subfolder."""

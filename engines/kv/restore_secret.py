@@ -179,7 +179,7 @@ class SecretRestore:
         if number is not None:
             cause = f"version {number}, the value of that time, is destroyed"
         elif today is None:
-            cause = "no secret exists at this path"
+            cause = 'no secret exists at this path (the path of a folder ends in "/")'
         elif not today.id:
             cause = "the secret was written after that time, and KV version 1 keeps no history"
         elif today.created > self._at:

@@ -20,19 +20,20 @@ preview_option = click.option(
 
 
 def pages(client: Client, path: str, parameters: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Send a request until its response has no `next`, and yield the data of each response.
+    """Send a request until its response has no `next`, and yield the data of each response, with its `warnings`.
 
     A page is one transaction. If it keeps conflicting with other writes, each further page has one secret.
     """
     request = dict(parameters)
     while True:
         try:
-            page = client.logical.write(path, request).data or {}
+            response = client.logical.write(path, request)
         except Conflict:
             if request.get("limit") == 1:
                 raise
             request["limit"] = 1
             continue
+        page: dict[str, Any] = {**(response.data or {}), "warnings": response.warnings}
         yield page
         if not page["next"]:
             return

@@ -30,12 +30,14 @@ class _Report:
 
     results: dict[str, dict[str, Any]] = field(default_factory=dict)
     enables_mount: bool = False
+    warnings: list[str] = field(default_factory=list)
 
     def collect(self, client: Client, parameters: dict[str, Any]) -> None:
         """Send a request with all its pages, and add its results."""
         for page in pages(client, _PATH, parameters):
             self.results |= {result["path"]: result for result in page["results"]}
             self.enables_mount |= page["enables_mount"]
+            self.warnings += [warning for warning in page["warnings"] if warning not in self.warnings]
 
     def having(self, *actions: str) -> list[dict[str, Any]]:
         """Return the results with one of these actions, sorted by path."""
@@ -94,7 +96,8 @@ def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags:
             _apply(client, report, {**parameters, "prune": prunes})
     facts = {"at": moment, "preview": flags["preview"], "enables_mount": report.enables_mount}
     results = [result for _, result in sorted(report.results.items())]
-    app.show({"data": {**facts, "results": results}}, lambda: _text(report, moment, preview=flags["preview"]))
+    value = {"data": {**facts, "results": results}, "warnings": report.warnings or None}
+    app.show(value, lambda: _text(report, moment, preview=flags["preview"]))
     if failed := report.having("failed"):
         raise FailedPrecondition(f"{count_secrets(len(failed))} cannot be restored: see the results.")
 

@@ -332,6 +332,21 @@ async def test_kv_version_1_is_restored_from_a_snapshot_and_overwriting_needs_co
     assert [(await rig.ask("read", f"plain/{name}"))["v"] for name in expected] == ["old", "old", "old", "new"]
 
 
+async def test_a_folder_restore_warns_about_secrets_that_it_cannot_find() -> None:
+    rig = await KvRig().start()
+    rig.snapshot()
+    request = {"path": "secret/", "at": rig.now()}
+
+    async def warnings(token: str) -> str:
+        response = await rig.node.core.handle(rig.node.request("update", "sys/kv/restore", request, token=token))
+        return " ".join(response.warnings)
+
+    assert "need sudo" in await warnings(await rig.token(rule("secret/*")))
+    assert "created later" in await warnings(rig.node.token)
+    rig.snapshot()
+    assert not await warnings(rig.node.token)
+
+
 async def test_a_damaged_snapshot_fails_the_secret_and_not_the_node() -> None:
     rig = await KvRig().start()
     await rig.put("secret/a", "1")

@@ -41,6 +41,8 @@ PATHS = {
     "sys/storage/raft/snapshot": [""],
     "sys/storage/raft/snapshot-auto": ["config", "config/{name}", "status/{name}"],
     "sys/storage/raft/snapshot-force": [""],
+    "sys/storage/raft/snapshot-load": [""],
+    "sys/kv": ["copy", "move", "restore"],
     "sys/unseal": [""],
 }  # fmt: skip
 
