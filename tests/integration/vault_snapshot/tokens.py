@@ -167,12 +167,14 @@ class TestTokens:
         for name in (*names.split(), "token_type"):
             assert actual[name] == expected[name], name
 
-    def test_unsupported_restrictions_withhold_tokens(self, cluster: Api, held: Any, imported: Any) -> None:
+    def test_unsupported_restrictions_withhold_tokens(self, vault: Api, cluster: Api, held: Any, imported: Any) -> None:
         withheld = ("inline policy", "child of withheld", "of future role")
         assert [_status(cluster, held["tokens"][name]) for name in withheld] == [403] * 3
         assert cluster.request("GET", "auth/token/roles/future").status_code == 404
         findings = [item for item in imported.findings("auth/token/") if item["severity"] == "withheld"]
-        assert [item["kind"] for item in findings].count("token") == 3
+        for name in withheld:  # other areas have withheld tokens too
+            accessor = vault.write("auth/token/lookup", token=held["tokens"][name])["data"]["accessor"]
+            assert [item["kind"] for item in findings if accessor in item["name"]] == ["token"]
         assert any("bound_weekdays" in item["reason"] for item in findings)
         assert any("inline_policy" in item["reason"] for item in findings)
 

@@ -122,6 +122,8 @@ class _Tokens:
         """Yield the tokens whose ancestors are all valid."""
         for token_id, token in self._valid.items():
             if not token.parent or (expires := self._effective_expiration(token)) is None:
+                if self._scope.has_failed(_TOKEN, token.name):
+                    self._withheld.add(token_id)  # so that its leases are not revoked
                 continue
             self._imported[token_id] = expires
             item = self._convert(token.record, self._records.json(token.record))
