@@ -101,6 +101,7 @@ class RaftVault(Api):
     def start(self, program: str) -> None:
         """Start a program on the data directory, initialize it the first time, and wait until it serves."""
         environment = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
+        environment["TZ"] = "UTC"  # Vault evaluates rotation schedules in local time
         # As in `vault_server`, nothing may reach a metadata service or a remote host.
         environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": f"{LOOPBACK}:1"}
         environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
