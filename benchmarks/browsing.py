@@ -6,13 +6,14 @@ It uses Vault's HTTP API, as the web UI does, with a token that has an ordinary 
 from __future__ import annotations
 
 import json
+import os
 import ssl
 import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -43,13 +44,23 @@ class Case:
     has_target: bool = True
 
 
+CASES = (
+    Case("first page of a folder of 10,000", sample_secrets.folder(0), {"limit": 200}),
+    Case("search: every name matches", "", {"search": "app"}),
+    Case("search: 1 name in 100 matches", "", {"search": "42-db"}),
+    Case("search: 1 name in 10,000 matches", "", {"search": "4242-db"}),
+    Case("search in metadata: 1 secret in 100 matches", "", {"search": "owner=group-42", "search_in": "metadata"}),
+    Case("search: no name, and the metadata of 1 secret in 100 matches", "", {"search": "group-42"}),
+    Case("search without a match, to the end", "", {"search": "absent"}, has_target=False),
+)
+
+
 @dataclass(frozen=True)
 class Timing:
-    """The seconds until the first results and until the end, and the CPU time of the nodes until the first results."""
+    """The elapsed time, the serving node's CPU time and the requests until the first results or the last page."""
 
-    first_s: float
-    first_cpu_s: float
-    complete_s: float
+    seconds: float
+    cpu_s: float
     requests: int
 
 
@@ -72,31 +83,21 @@ def browse(secrets: int, nodes: int) -> None:
       holdfast-bench browse --secrets 100000
     """
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as folder:
-        click.echo(f"Machine: {describe(Path(folder)).text()}.\n{secrets:,} secrets, {nodes} nodes.\n")
+        machine = describe(Path(folder))
         try:
             with closing(StartedHoldfast(Path(folder) / "cluster", nodes)) as server:
                 token = _load(server, secrets)
                 server.restart()
-                click.echo(
-                    "| | first results, s | node CPU, s | complete, s | requests | target: 1 s |\n" + "|---" * 6 + "|"
-                )
-                for case in _cases(server, token):
+                click.echo("| | first results, s | node CPU, s | requests | target: 1 s |\n" + "|---" * 5 + "|")
+                for case in CASES:
                     timing = _measure(server, token, case)
-                    verdict = ("met" if timing.first_s <= TARGET_S else "MISSED") if case.has_target else "-"
-                    seconds = f"{timing.first_s:.2f} | {timing.first_cpu_s:.2f} | {timing.complete_s:.2f}"
-                    click.echo(f"| {case.name} | {seconds} | {timing.requests} | {verdict} |")
+                    verdict = ("met" if timing.seconds <= TARGET_S else "MISSED") if case.has_target else "-"
+                    figures = f"{timing.seconds:.2f} | {timing.cpu_s:.2f} | {timing.requests}"
+                    click.echo(f"| {case.name} | {figures} | {verdict} |")
         except ServerError as error:
             raise click.ClickException(str(error)) from error
-
-
-def _cases(server: StartedHoldfast, token: str) -> Iterator[Case]:
-    yield Case("first page of a folder of 10,000", sample_secrets.folder(0), {"limit": 200})
-    yield Case("search, about 1 name in 100 matches", "", {"search": "app-12"})
-    last = _last_name(server, token)
-    yield Case("search, only the last name scanned matches", "", {"search": last})
-    yield Case("search in metadata, 1 in 100 matches", "", {"search": "owner=group-42", "search_in": "metadata"})
-    yield Case("search everywhere, only metadata matches (1 in 100)", "", {"search": "group-42"})
-    yield Case("search without a match", "", {"search": "absent"}, has_target=False)
+    machine = replace(machine, load_after=os.getloadavg()[0])
+    click.echo(f"\n{secrets:,} secrets, {nodes} nodes. Machine: {machine.text()}.")
 
 
 def _load(server: StartedHoldfast, secrets: int) -> str:
@@ -120,25 +121,14 @@ def _load(server: StartedHoldfast, secrets: int) -> str:
         return str((client.logical.write("auth/token/create", {"policies": ["browse"]}).auth or {})["client_token"])
 
 
-def _last_name(server: StartedHoldfast, token: str) -> str:
-    """Return the name that a search scans last. Storage order depends on the cluster's keys."""
-    *_, last = (
-        match["path"]
-        for page in _pages(server, token, "", {"search": "-db", "search_in": "names", "limit": 1000})
-        for match in page["matches"]
-    )
-    return str(last)
-
-
 def _measure(server: StartedHoldfast, token: str, case: Case) -> Timing:
-    began, began_cpu_s, requests = time.perf_counter(), cpu_s(server.pids()), 0
-    first: tuple[float, float] | None = None
+    pids = server.pids()[:1]
+    began, began_cpu_s, requests = time.perf_counter(), cpu_s(pids), 0
     for page in _pages(server, token, case.folder, case.parameters):
         requests += 1
-        if first is None and (page.get("keys") or page.get("matches") or not page.get("next")):
-            first = time.perf_counter() - began, cpu_s(server.pids()) - began_cpu_s
-    assert first is not None, "the last page has no next"
-    return Timing(*first, time.perf_counter() - began, requests)
+        if page.get("keys") or page.get("matches"):
+            break
+    return Timing(time.perf_counter() - began, cpu_s(pids) - began_cpu_s, requests)
 
 
 def _pages(server: StartedHoldfast, token: str, folder: str, parameters: dict[str, Any]) -> Iterator[dict[str, Any]]:

@@ -10,10 +10,12 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import NamedTuple
 
 from holdfast.core.plugin import StorageView, Text
-from holdfast.core.plugin.names import scan
 from holdfast.proto.errors import InvalidArgument
 
 AFTER = Text("The value of `next` in the previous response.", bytes_max=2048)
+
+_BATCH = 500
+"""How many names are read at once. The caller yields to the event loop."""
 
 
 class Cursor(NamedTuple):
@@ -37,7 +39,7 @@ class Cursor(NamedTuple):
         return "<Cursor>"
 
 
-async def walk_folder(
+def walk_folder(
     view: StorageView, folder: str, after: str, may_list: Callable[[str], Awaitable[bool]]
 ) -> AsyncGenerator[str, None]:
     """Yield, in storage order, the secrets at any depth below a folder and the subfolders that cannot be listed.
@@ -57,12 +59,15 @@ async def walk_folder(
         if head and (rest or not slash) and await view.list(f"{stored}/{head}", limit=1):
             async for path in enter(f"{subfolder}{head}/", rest):
                 yield path
-        async for name in scan(view, stored, head):
-            if name.endswith("/"):
-                async for path in enter(subfolder + name, ""):
-                    yield path
-            else:
-                yield subfolder + name
+        while names := await view.list(stored, after=head, limit=_BATCH):
+            for name in names:
+                if name.endswith("/"):
+                    async for path in enter(subfolder + name, ""):
+                        yield path
+                else:
+                    yield subfolder + name
+            if len(names) < _BATCH:
+                return
+            head = names[-1]
 
-    async for path in enter("", after):
-        yield path
+    return enter("", after)

@@ -27,6 +27,7 @@ WORK_MAX = 25_000
 
 The work never depends on a record's content, so the place where a page ends reveals nothing about hidden metadata.
 """
+_WORK_WITH_MATCHES_MAX = 5000
 _RECORD_WORK = 10
 _YIELD_WORK = 250
 
@@ -95,12 +96,16 @@ class _Search:
                         await self._match_metadata(name)
                     elif not self._missing_words(name):
                         self._add(name, "name", await self._metadata(name))
-                if len(self._matches) >= self._limit or self._work >= WORK_MAX:
+                if self._work >= WORK_MAX or (self._matches and self._is_worth_returning()):
                     return name
                 if self._work - self._yielded_at >= _YIELD_WORK:
                     self._yielded_at = self._work
                     await asyncio.sleep(0)
         return ""
+
+    def _is_worth_returning(self) -> bool:
+        """Return whether the matches fill the page, or have waited long enough for more."""
+        return len(self._matches) >= self._limit or self._work >= _WORK_WITH_MATCHES_MAX
 
     async def _match_metadata(self, name: str) -> None:
         words = self._missing_words(name) if NAMES in self._stages else self._words
