@@ -37,7 +37,7 @@ def test_the_topology_shows_the_leader_and_a_follower_that_is_sealed(ui: Ui, run
     ui.fill(f"Type {follower.node_id} to confirm", follower.node_id)
     try:
         ui.click("Seal this node")
-        ui.expect_text("An operator sealed it")
+        ui.expect_text("Reason: an operator sealed it")
         ui.open("/cluster", token="", node=follower)
         expect(topology_node(page, follower.node_id)).to_contain_text("Sealed")
         expect(stat(page, "Leader")).to_contain_text(leader.node_id)

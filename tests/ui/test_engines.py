@@ -150,6 +150,32 @@ def test_a_link_to_an_operation_sends_nothing_and_a_destructive_one_asks_first(u
     assert api.read("linked/keys/one")["latest_version"] == 2
 
 
+def test_a_link_to_an_item_cannot_read_another_endpoint(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/google", {"type": "gcp"})
+    ui.open("/engines/google?view=roleset&item=web/key")  # reading roleset/web/key would create a key
+    ui.expect_text('A name here cannot contain "/"')
+    assert "GET google/roleset/web/key" not in ui.requests
+
+
+def test_stored_objects_show_no_secret_and_a_missing_ssh_ca_can_be_created(ui: Ui, api: Api) -> None:
+    api.write("identity/oidc/client/wiki")
+    page = ui.open("/engines/identity?view=oidc/client&item=wiki")
+    expect(page.get_by_role("button", name="Reveal Client secret")).to_be_visible()
+    assert api.read("identity/oidc/client/wiki")["client_secret"] not in page.content()
+
+    ui.open("/auth-methods/token")  # lookup-self is not configuration, and returns the token
+    expect(page.get_by_role("navigation", name="Views").get_by_role("link")).to_have_text(
+        ["Roles", "Tuning", "All operations"]
+    )
+
+    api.write("sys/mounts/hosts", {"type": "ssh"})
+    ui.open("/engines/hosts?view=settings")
+    ui.click("Configure")
+    page.get_by_label("Key type").select_option("ssh-ed25519")
+    ui.click("Save")
+    ui.expect_text("ssh-ed25519 AAAA")
+
+
 def test_a_narrow_policy_reaches_one_user_without_listing(ui: Ui, api: Api) -> None:
     api.write("sys/auth/staff", {"type": "userpass"})
     api.write("auth/staff/users/ann", {"password": "first", "token_policies": "a"})

@@ -40,6 +40,13 @@ async def test_the_detailed_list_has_names_expiry_and_revocation_in_pages() -> N
     assert first["key_info"] | second["key_info"] == listed
 
 
+async def test_the_detailed_list_has_a_certificate_with_overlong_names() -> None:
+    node = await pki({"allow_any_name": True, "enforce_hostnames": False, "country": "Germany"})
+    await node.ask("update", "pki/issue/r", {"common_name": "a " * 40 + "b"})
+    listed = (await node.ask("list", "pki/certs/detailed"))["key_info"]
+    assert {one["common_name"] for one in listed.values()} == {"Root", "a " * 40 + "b"}
+
+
 async def test_a_certificate_says_what_role_and_request_say() -> None:
     node = await pki({**WEB, "organization": "Example", "ttl": "1h", "max_ttl": "2h", "ext_key_usage": "TimeStamping"})
     found = await issued(node, alt_names="b.example.com", ip_sans="10.0.0.1,::1", ttl="90m")

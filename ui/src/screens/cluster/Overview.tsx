@@ -141,7 +141,7 @@ function Notices({ node }: { node: NodeStatus }) {
       <Alert tone="warning" title={node.initialized ? "This node is sealed" : "The cluster is not initialized"}>
         {node.last_seal_reason && (
           <p>
-            {capitalize(node.last_seal_reason)} (<Time value={node.last_seal_time} />
+            Reason: {node.last_seal_reason} (<Time value={node.last_seal_time} />
             ).
           </p>
         )}

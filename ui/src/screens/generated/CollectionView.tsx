@@ -1,7 +1,7 @@
 /** The list, detail and forms of a collection such as roles. The query parameters `item` and `action` select one. */
 import { ArrowLeft, Folder, Pencil, Plus, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
-import { api, isDenied } from "../../api/client";
+import { api, hasStatus, isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
 import { Link, type Query, setQuery, useLocation } from "../../app/router";
 import {
@@ -24,6 +24,7 @@ import {
   type Collection,
   canCreate,
   canEdit,
+  checkName,
   collectionTitle,
   type Endpoint,
   fillPath,
@@ -137,7 +138,10 @@ function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name:
       <ObjectForm
         path={path}
         operation={props.operation}
-        check={() => requireAbsent(path)}
+        check={async () => {
+          checkName(item, name);
+          await requireAbsent(path);
+        }}
         onSaved={(response) => props.onCreated(name.trim(), response)}
         onCancel={() => open("")}
       >
@@ -165,14 +169,20 @@ function Item({
 }: ViewProps & { name: string; editing: boolean }) {
   const { item, list } = collection;
   const path = fillPath(mount, item, [name]);
-  const stored = useQuery(async (signal) => flattenStored(await api.read(path, { signal })), [path, editing]);
+  const stored = useQuery(
+    async (signal) => {
+      checkName(item, name);
+      return flattenStored(await api.read(path, { signal }));
+    },
+    [path, editing],
+  );
   const can = useCapabilities([path]);
   const remove = async () => {
     await api.delete(path);
     toast(`Deleted ${path}`);
     open("");
   };
-  const actions = (
+  const actions = stored.data && (
     <>
       {canEdit(item) && can(path, "update") && (
         <LinkButton icon={Pencil} to={to} query={{ ...query, item: name, action: "edit" }}>
@@ -265,7 +275,14 @@ function ItemOperations(props: { mount: string; name: string; endpoints: Endpoin
 export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint }) {
   const path = fillPath(mount, endpoint);
   const [editing, setEditing] = useState(false);
-  const stored = useQuery((signal) => readStored(path, signal), [path, editing]);
+  const stored = useQuery(
+    (signal) =>
+      readStored(path, signal).catch((error) => {
+        if (hasStatus(error, 400)) return null; // as in Vault, the SSH engine reports a missing CA this way
+        throw error;
+      }),
+    [path, editing],
+  );
   const can = useCapabilities([path]);
   const mayWrite = can(path, "create", "update");
   const close = () => setEditing(false);

@@ -14,6 +14,8 @@ import { formatExactDuration, isEmptyValue, kindOf } from "./values";
 const PUBLIC_NAMES =
   /^(username|name|type|keys|certificate|issuing_ca|ca_chain|csr|crl|public_key|signed_key|serial_number|ciphertext|signature|role_id|policies|last_vault_rotation|rotation_period|service_account_(name|namespace|email))$|_(accessor|type|policies|time|ttl|name)$|^accessor$|^(issuer|key|entity)_id$/;
 
+const SENSITIVE_NAMES = /(secret|password|passphrase|token|credentials|(private|secret|api)_key)$/;
+
 function renderValue(name: string, value: Json, field?: Field): ComponentChildren {
   if (isEmptyValue(value)) return null;
   if (typeof value === "boolean") return value ? "Yes" : "No";
@@ -35,7 +37,7 @@ function renderValue(name: string, value: Json, field?: Field): ComponentChildre
   return text.includes("\n") ? <CodeBlock text={text} label={humanize(name)} /> : text;
 }
 
-/** Stored configuration. The server omits its sensitive values; those that a plug-in returns are masked. */
+/** Stored configuration. The server omits most sensitive values; others, such as an OIDC client secret, are masked. */
 export function StoredValues({ data, fields = [] }: { data: JsonObject; fields?: Field[] }) {
   const [showEmpty, setShowEmpty] = useState(false);
   const entries = Object.entries(data);
@@ -47,7 +49,8 @@ export function StoredValues({ data, fields = [] }: { data: JsonObject; fields?:
           .filter(([, value]) => showEmpty || !isEmptyValue(value))
           .map(([name, value]) => {
             const field = fields.find((one) => one.name === name);
-            const masked = field?.schema.writeOnly && !isEmptyValue(value);
+            const sensitive = field?.schema.writeOnly || (typeof value === "string" && SENSITIVE_NAMES.test(name));
+            const masked = sensitive && !isEmptyValue(value);
             const label = humanize(name);
             return [
               label,
@@ -66,10 +69,10 @@ function resultItems(data: JsonObject): [string, ComponentChildren][] {
   return Object.entries(data)
     .filter(([, value]) => !isEmptyValue(value))
     .map(([name, value]) => {
-      const scalar =
-        typeof value === "boolean" || (typeof value === "number" && /ttl|version|uses|dura|expir/.test(name));
+      const scalar = typeof value === "boolean" || (typeof value === "number" && /version|uses|expir/.test(name));
       const plain = scalar || (PUBLIC_NAMES.test(name) && !isJsonObject(value) && !/PRIVATE KEY/.test(String(value)));
       const label = humanize(name);
+      if (typeof value === "number" && /ttl|duration/.test(name)) return [label, formatDuration(value)];
       if (!plain) return [label, <MaskedValue key={name} value={displayJson(value)} label={label} />];
       if (typeof value !== "string" || value.includes("\n")) return [label, renderValue(name, value)];
       return [

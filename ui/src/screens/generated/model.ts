@@ -172,8 +172,11 @@ export function collectionTitle(template: string): string {
   );
 }
 
+/** Select by name too: `auth/token/lookup` can also be read and written, and returns the token. */
 export function settingsOf(endpoints: Endpoint[]): Endpoint[] {
-  return endpoints.filter((endpoint) => !endpoint.captures.length && endpoint.write && isStored(endpoint));
+  return endpoints.filter(
+    (endpoint) => /^config(\/[^{]+)?$|^oidc\/config$/.test(endpoint.template) && endpoint.write && isStored(endpoint),
+  );
 }
 
 /** Return the endpoints that act on one item of a collection. Their first capture is the item's name. */
@@ -203,6 +206,16 @@ export function canCreate({ write }: Endpoint): boolean {
 export function isDestructive(endpoint: Endpoint, { verb, writes }: Operation): boolean {
   const overwrites = (verb === "write" || verb === "patch") && isStored(endpoint) && !/^code\//.test(endpoint.template);
   return verb === "delete" || overwrites || (writes && DESTRUCTIVE.test(endpoint.template));
+}
+
+/**
+ * Throw if a name would address another endpoint than its collection's item.
+ * A link to the item "web/key" must not make the page read `roleset/web/key`, which creates a key.
+ */
+export function checkName({ captures }: Endpoint, name: string): void {
+  if (name.includes("/") && !captures[0]?.schema.description?.includes("May contain slashes")) {
+    throw new Error('A name here cannot contain "/".');
+  }
 }
 
 /** Return the API path of an endpoint, given the values of its captures in order. */

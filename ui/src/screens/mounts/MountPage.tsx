@@ -9,6 +9,7 @@ import { humanize } from "../../lib/text";
 import { SOURCES } from "../credentials/Credentials";
 import { CollectionView, Setting } from "../generated/CollectionView";
 import {
+  type Collection,
   collectionsOf,
   collectionTitle,
   type Endpoint,
@@ -22,8 +23,13 @@ import { Operations } from "../generated/Operations";
 import { StoredValues } from "../generated/Response";
 import { isBuiltIn, KINDS, type Mount, type MountKind, useMounts } from "./mounts";
 
-/** Collections that a mount's page lists first. */
-const MAIN_COLLECTIONS = /^(roles?|users|keys|certs)$/;
+/** The collections that a mount's page lists first, in this order. */
+const MAIN_COLLECTIONS = ["roles", "role", "roleset", "users", "certs", "issuers", "keys"];
+
+function rankOf({ list }: Collection): number {
+  const index = MAIN_COLLECTIONS.indexOf(list.template);
+  return index < 0 ? MAIN_COLLECTIONS.length : index;
+}
 
 /** Vault's older names for collections that are also listed under their current names. */
 const LEGACY_COLLECTIONS = /whitelist|blacklist/;
@@ -86,9 +92,7 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
         const storesSecrets = /^(kv|(ns_)?cubbyhole)$/.test(mount.type); // reading one must be a deliberate act
         const collections = (storesSecrets ? [] : collectionsOf(endpoints))
           .filter(({ list }) => !LEGACY_COLLECTIONS.test(list.template))
-          .sort(
-            (a, b) => Number(MAIN_COLLECTIONS.test(b.list.template)) - Number(MAIN_COLLECTIONS.test(a.list.template)),
-          );
+          .sort((a, b) => rankOf(a) - rankOf(b));
         const settings = settingsOf(endpoints);
         const views = [
           ...collections.map(({ list: { template } }) => ({
