@@ -31,7 +31,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileSche
 
 @pytest.fixture(scope="package")
 def browser() -> Iterator[BrowserContext]:
-    chromium = require("chromium")
+    chromium = require("chromium-headless-shell")
     require("axe-core")
     expect.set_options(timeout=DEADLINE_S * 500)
     with sync_playwright() as playwright:

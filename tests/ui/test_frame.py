@@ -22,6 +22,32 @@ def test_the_first_load_is_small_and_contacts_only_the_node(ui: Ui) -> None:
     assert all(url.startswith(origin) for url in sizes)
 
 
+def test_the_keyboard_reaches_a_secret_in_the_only_folder_that_the_token_may_list(ui: Ui, api: Api) -> None:
+    api.write("secret/data/keyboard/needle", {"data": {"pin": "4711"}})
+    policy = 'path "secret/+/keyboard/*" { capabilities = ["read", "list"] }'
+    policy = " ".join(policy.replace("+", operation) for operation in ("data", "metadata", "subkeys"))
+    page = ui.open("/no/such/page", token=api.create_token("keyboard", policy))
+    ui.expect_text("No page has this address")
+    page.keyboard.press("Control+k")
+    page.keyboard.type("needle")
+    expect(page.get_by_role("option", name="secret/keyboard/needle")).to_be_visible()
+    ui.check("palette")
+    page.keyboard.press("Enter")
+    reveal = page.get_by_role("button", name="Reveal pin")
+    expect(reveal).to_be_visible()
+    for _ in range(60):
+        page.keyboard.press("Tab")
+        if reveal.evaluate("(button) => button === document.activeElement"):
+            break
+    page.keyboard.press("Enter")
+    ui.expect_text("4711")
+
+    page.get_by_role("button", name="Share").press("Enter")
+    expect(page.get_by_role("dialog")).to_be_visible()
+    page.keyboard.press("Escape")
+    expect(page.get_by_role("button", name="Share")).to_be_focused()
+
+
 def test_a_bookmark_of_vaults_ui_opens_on_a_phone_in_the_chosen_theme(ui: Ui, api: Api) -> None:
     api.write("secret/data/bookmarks/a b", {"data": {"key": "value"}})
     ui.page.set_viewport_size(PHONE)

@@ -2,6 +2,7 @@
 
 import json
 import re
+from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
@@ -363,3 +364,73 @@ def test_a_shared_secret_opens_once_without_a_login(ui: Ui, api: Api) -> None:
     ui.expect_text("2468")
     ui.check("unwrap")
     assert api.send("POST", "sys/wrapping/lookup", {"token": tokens[0]}).status == 400
+
+
+def test_a_large_folder_is_paged_and_searched(ui: Ui, api: Api) -> None:
+    for start in range(0, 10_001, 500):
+        numbers = range(start, min(start + 500, 10_001))
+        import_secrets(api, {f"large/s{number:05}": [{"data": {}}] for number in numbers})
+    api.write("apps/metadata/large/s00007", {"custom_metadata": {"owner": "team-09999"}})
+    page = ui.open("/secrets/apps/large/")
+    ui.expect_text("50 of 10,000")
+    ui.click("Load more")
+    ui.click("Next page")
+    ui.expect_text("100 of 10,001")
+    expect(table(ui, "Secrets and folders").get_by_role("link").first).to_have_text("s00050")
+    page.keyboard.press("/")
+    page.keyboard.type("09999")
+    expect(table(ui, "Search results").get_by_role("link")).to_have_text(["s09999", "s00007"])
+    ui.check("search")
+
+
+def test_a_secret_is_copied_and_a_folder_is_moved_after_a_preview(ui: Ui, api: Api) -> None:
+    for path in ("from/a", "from/deep/b", "from/blocked", "to/blocked"):
+        put(api, path, origin=path)
+    ui.open("/secrets/apps/from/a")
+    ui.click("Move or copy")
+    ui.click("Copy")
+    ui.fill("Destination", "secret/copied/a")
+    ui.page.keyboard.press("Enter")
+    expect(ui.page).to_have_url(re.compile("/ui/secrets/secret/copied/a$"))
+    assert api.read("secret/data/copied/a")["data"] == get(api, "from/a")
+
+    ui.open("/secrets/apps/from/")
+    ui.click("Move or copy")
+    ui.fill("Destination", "apps/to")
+    ui.click("Preview")
+    ui.expect_text("2 secrets will be moved, 1 cannot")
+    ui.check("move")
+    assert get(api, "from/a")
+    ui.page.get_by_label("Destination").press("Enter")
+    ui.expect_text("2 secrets moved, 1 failed")
+    assert [get(api, f"to/{name}")["origin"] for name in ("deep/b", "blocked")] == ["from/deep/b", "to/blocked"]
+    ui.click("Done")
+    expect(table(ui, "Secrets and folders").get_by_role("link")).to_have_text(["blocked"])
+
+
+def test_a_folder_is_restored_as_previewed(ui: Ui, api: Api) -> None:
+    then = datetime.now().astimezone() - timedelta(hours=2)
+
+    def version(value: str, hours_later: int) -> dict[str, Any]:
+        return {"data": {"key": value}, "created_time": (then + timedelta(hours=hours_later)).isoformat()}
+
+    broken = [version("good", -1), version("bad", 1)]
+    versions = {"broken": broken, "full": broken, "raced": broken, "intact": broken[:1], "later": broken[1:]}
+    import_secrets(api, {f"past/{name}": history for name, history in versions.items()})
+    api.write("apps/metadata/past/full", {"max_versions": 2})
+
+    page = ui.open("/secrets/apps/past/")
+    ui.click("Restore to a point in time")
+    ui.fill("Time", f"{then - then.utcoffset():%Y-%m-%dT%H:%M}")
+    ui.click("Preview")
+    ui.expect_text("4 secrets to change, 1 unchanged")
+    expect(page.get_by_role("button", name="Restore 4 secrets")).to_be_disabled()
+    ui.check("restore")
+    assert get(api, "past/broken") == {"key": "bad"}
+    put(api, "past/raced", key="newer than the preview")
+    page.get_by_label("Permanently remove the oldest data of 1 secret").check()
+    ui.click("Restore 4 secrets")
+    ui.expect_text("3 secrets changed, 1 cannot be restored")
+    restored = [get(api, f"past/{name}")["key"] for name in ("broken", "full", "raced")]
+    assert restored == ["good", "good", "newer than the preview"]
+    assert api.send("GET", "apps/data/past/later").status == 404
