@@ -25,10 +25,22 @@ CHROMIUM_FLAGS = (
     "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     "--disable-gpu",
+    "--in-process-gpu",
 )
 
 _FOREMOST = "dialog[open], body:not(:has(dialog[open]))"
 _TOKEN = re.compile(r"\bh[a-z]{2}\.[\w-]{20}")
+
+_PLAIN_PAGE = "/ui/assets/icon.svg"
+"""A page of the UI's origin that runs no script."""
+
+_PREFERENCES = ("holdfast.theme", "holdfast.login")
+
+_SET_SESSION = """(token) => {
+    sessionStorage.clear();
+    const session = {token, displayName: "tester", namespace: "", issued: false};
+    if (token) sessionStorage.setItem("holdfast.session", JSON.stringify(session));
+}"""
 
 _RUN_AXE = """async (options) => (await axe.run(document, {...options, resultTypes: ["violations"]})).violations
     .filter((violation) => ["serious", "critical"].includes(violation.impact))
@@ -87,7 +99,7 @@ class Ui:
 
     requests: "METHOD path" of each API request, relative to /v1/ and without the query.
     origins: the origins that the tab may contact.
-    problems: uncaught errors, CSP violations, requests to other origins, and tokens in URLs.
+    problems: uncaught errors, CSP violations, requests to other origins, tokens in URLs, and data in localStorage.
     """
 
     def __init__(self, page: Page, running: Running) -> None:
@@ -96,26 +108,37 @@ class Ui:
         self.requests: list[str] = []
         self.origins: set[str] = set()
         self.problems: list[str] = []
-        page.on("request", self._record_request)
-        page.on("console", self._record_message)
-        page.on("pageerror", lambda error: self.problems.append(f"uncaught: {error.stack or error}"))
+        self._listeners: dict[Any, Any] = {
+            "request": self._record_request,
+            "console": self._record_message,
+            "pageerror": lambda error: self.problems.append(f"uncaught: {error.stack or error}"),
+        }
+        for event, listener in self._listeners.items():
+            page.on(event, listener)
+
+    def reset(self) -> None:
+        """Check and clear the tab's storage, and stop the application, so that another test can use the tab."""
+        page = self.page
+        if page.url.startswith("https:"):
+            keys = page.evaluate("() => { const keys = Object.keys(localStorage); localStorage.clear(); return keys }")
+            self.problems += [f"{key} is in localStorage" for key in keys if key not in _PREFERENCES]
+        for event, listener in self._listeners.items():
+            page.remove_listener(event, listener)
+        page.unroute_all()
+        node = next(node for node in self.running.cluster.nodes if node.running)
+        page.goto(f"https://{node.api_address}{_PLAIN_PAGE}")
+        page.emulate_media(color_scheme="light")
+        if page.viewport_size != DESKTOP:
+            page.set_viewport_size(DESKTOP)
 
     def open(self, path: str, *, token: str | None = None, node: LocalNode | None = None) -> Page:
         """Load /ui`path` from a node, by default the first. token: the root token by default; "" for no login."""
         origin = f"https://{(node or self.running.cluster.nodes[0]).api_address}"
         self.origins.add(origin)
         token = self.running.token if token is None else token
-        if token or self.page.url.startswith(origin):
-            if not self.page.url.startswith(origin):
-                self.page.goto(f"{origin}/ui/assets/licenses.txt")
-            self.page.evaluate(
-                """(token) => {
-                    sessionStorage.clear();
-                    const session = {token, displayName: "tester", namespace: "", issued: false};
-                    if (token) sessionStorage.setItem("holdfast.session", JSON.stringify(session));
-                }""",
-                token,
-            )
+        if not self.page.url.startswith(f"{origin}/"):
+            self.page.goto(origin + _PLAIN_PAGE)
+        self.page.evaluate(_SET_SESSION, token)
         self.page.goto(f"{origin}/ui{path}")
         return self.page
 
@@ -132,7 +155,7 @@ class Ui:
         expect(self.page.get_by_text(text).filter(visible=True).first).to_be_visible()
 
     def check(self, name: str, *, dark: bool = False) -> None:
-        """Check the current screen with axe-core. dark: also check its contrast in the dark theme.
+        """Check the current screen with axe-core. dark: also check its contrast, in both themes.
 
         With SCREENSHOTS_VARIABLE, always check both themes and the phone width, and save screenshots as `name`-*.png.
         """
@@ -147,7 +170,9 @@ class Ui:
                 page.screenshot(path=Path(folder, f"{name}-{variant}.png"), full_page=whole)
 
         save("light")
-        violations = page.evaluate(_RUN_AXE, {})
+        # These two rules cost the most. A violation of "region" is never serious, and all screens share their colors.
+        rules = {"region": {"enabled": False}, "color-contrast": {"enabled": bool(dark or folder)}}
+        violations = page.evaluate(_RUN_AXE, {"rules": rules})
         if dark or folder:
             self._set_theme("dark")
             save("dark")

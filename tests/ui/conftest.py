@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import BrowserContext, expect, sync_playwright
+from playwright.sync_api import BrowserContext, Page, expect, sync_playwright
 from support.browser import CHROMIUM_FLAGS, DESKTOP, Api, Ui
 from support.fork_server import ForkServer, patient
 from support.prerequisites import require
@@ -65,15 +65,16 @@ def api(running: Running) -> Iterator[Api]:
         yield client
 
 
+@pytest.fixture(scope="package")
+def shared_page(browser: BrowserContext) -> Page:
+    """One tab for all tests. A new tab would start a new renderer process."""
+    return browser.new_page()
+
+
 @pytest.fixture
-def ui(browser: BrowserContext, running: Running) -> Iterator[Ui]:
-    """A new tab. The test fails if the tab recorded a problem, or stored anything but preferences in localStorage."""
-    with browser.new_page() as page:
-        tab = Ui(page, running)
-        yield tab
-        if page.url.startswith("https:"):
-            stored = page.evaluate(
-                "() => { const keys = Object.keys(localStorage); localStorage.clear(); return keys }"
-            )
-            assert set(stored) <= {"holdfast.theme", "holdfast.login"}
+def ui(shared_page: Page, running: Running) -> Iterator[Ui]:
+    """The tab. The test fails if the tab recorded a problem; see `Ui`."""
+    tab = Ui(shared_page, running)
+    yield tab
+    tab.reset()
     assert not tab.problems

@@ -2,20 +2,26 @@
 
 import re
 
-from playwright.sync_api import expect
+from playwright.sync_api import Response, expect
 from support.browser import PHONE, Api, Ui
 
 FIRST_LOAD_BYTES_MAX = 300_000
 
 
 def test_the_first_load_is_small_and_contacts_only_the_node(ui: Ui) -> None:
+    node = ui.running.cluster.nodes[1]
+    ui.open("/assets/icon.svg", token="", node=node)
     responses = []
-    ui.page.on("response", lambda response: responses.append(response))
+
+    def record(response: Response) -> None:
+        responses.append(response)
+
+    ui.page.on("response", record)
     ui.page.context.new_cdp_session(ui.page).send("Network.clearBrowserCache")
-    origin = f"https://{ui.running.cluster.nodes[1].api_address}"
-    ui.origins.add(origin)
+    origin = f"https://{node.api_address}"
     ui.page.goto(origin)
     expect(ui.page.get_by_role("heading", name="Log in")).to_be_visible()
+    ui.page.remove_listener("response", record)
     sizes = {response.url: int(response.headers["content-length"]) for response in responses}
     assert {f"{origin}/ui/", f"{origin}/ui/assets/app.js", f"{origin}/ui/assets/app.css"} <= sizes.keys()
     assert sum(sizes.values()) < FIRST_LOAD_BYTES_MAX

@@ -423,14 +423,14 @@ def test_a_folder_is_restored_as_previewed(ui: Ui, api: Api) -> None:
     ui.click("Restore to a point in time")
     ui.fill("Time", f"{then - then.utcoffset():%Y-%m-%dT%H:%M}")
     ui.click("Preview")
-    ui.expect_text("4 secrets to change, 1 unchanged")
-    expect(page.get_by_role("button", name="Restore 4 secrets")).to_be_disabled()
+    ui.expect_text("3 secrets to change, 1 unchanged, 1 cannot be restored")
+    expect(page.get_by_role("button", name="Restore 3 secrets")).to_be_disabled()
     ui.check("restore")
     assert get(api, "past/broken") == {"key": "bad"}
     put(api, "past/raced", key="newer than the preview")
     page.get_by_label("Permanently remove the oldest data of 1 secret").check()
-    ui.click("Restore 4 secrets")
-    ui.expect_text("3 secrets changed, 1 cannot be restored")
+    ui.click("Restore 3 secrets")
+    ui.expect_text("2 secrets changed, 2 cannot be restored")
     restored = [get(api, f"past/{name}")["key"] for name in ("broken", "full", "raced")]
     assert restored == ["good", "good", "newer than the preview"]
-    assert api.send("GET", "apps/data/past/later").status == 404
+    assert get(api, "past/later") == {"key": "bad"}, "only a snapshot could show that nothing was here before"

@@ -164,7 +164,7 @@ export function Restore() {
           </div>
           <Checkbox
             label="Keep secrets that were created later"
-            hint="Otherwise their current versions are deleted, and can be undeleted."
+            hint="Otherwise a secret that is known not to have existed then is deleted, and can be undeleted."
             value={keepNewer}
             onChange={setKeepNewer}
           />
@@ -207,6 +207,20 @@ function describe({ action, from_version, new_version, source }: Result): string
   return new_version ? `${origin} as version ${new_version}.` : `${origin}.`;
 }
 
+function ResultDetails({ result }: { result: Result }) {
+  const loss = result.prunes?.length ? `Removes version ${result.prunes.join(", ")} permanently.` : "";
+  return (
+    <>
+      {describe(result)} {loss} {result.error}
+      {result.notes?.map((note) => (
+        <p key={note} class="field-hint">
+          Note: {note}
+        </p>
+      ))}
+    </>
+  );
+}
+
 function Results({ outcome, applied, running }: { outcome: Outcome; applied: boolean; running: boolean }) {
   const failed = outcome.results.filter(({ action }) => action === "failed");
   const changed = outcome.results.filter(isChange);
@@ -226,51 +240,45 @@ function Results({ outcome, applied, running }: { outcome: Outcome; applied: boo
           {warning}
         </Alert>
       ))}
-      <Table
-        label="Affected secrets"
-        pageSize={20}
-        rows={[...failed, ...changed]}
-        rowKey={(result) => result.path}
-        empty={
-          <Empty
-            icon={CircleCheck}
-            title={running ? "No changes so far" : applied ? "Nothing was changed" : "Nothing differs from that time"}
-          />
-        }
-        columns={[
-          {
-            header: "Secret",
-            cell: ({ path }) => (
-              <Link class="item-link" to={`/secrets/${path}`} query={{ view: "history" }}>
-                {path}
-              </Link>
-            ),
-          },
-          {
-            header: "Action",
-            cell: ({ action }) =>
-              action === "write" ? (
-                <Badge tone="success">{labels.write}</Badge>
-              ) : action === "delete" ? (
-                <Badge tone="warning">{labels.delete}</Badge>
-              ) : (
-                <Badge tone="danger">failed</Badge>
+      <div class="restored">
+        <Table
+          label="Affected secrets"
+          pageSize={20}
+          rows={[...failed, ...changed]}
+          rowKey={(result) => result.path}
+          empty={
+            <Empty
+              icon={CircleCheck}
+              title={running ? "No changes so far" : applied ? "Nothing was changed" : "Nothing differs from that time"}
+            />
+          }
+          columns={[
+            {
+              header: "Secret",
+              cell: ({ path }) => (
+                <Link class="item-link" to={`/secrets/${path}`} query={{ view: "history" }}>
+                  {path}
+                </Link>
               ),
-          },
-          {
-            header: "Details",
-            cell: (result) =>
-              [
-                describe(result),
-                result.prunes?.length && `Removes version ${result.prunes.join(", ")}.`,
-                result.error,
-                ...(result.notes ?? []),
-              ]
-                .filter(Boolean)
-                .join(" "),
-          },
-        ]}
-      />
+            },
+            {
+              header: "Action",
+              cell: ({ action }) =>
+                action === "write" ? (
+                  <Badge tone="success">{labels.write}</Badge>
+                ) : action === "delete" ? (
+                  <Badge tone="warning">{labels.delete}</Badge>
+                ) : (
+                  <Badge tone="danger">failed</Badge>
+                ),
+            },
+            {
+              header: "Details",
+              cell: (result) => <ResultDetails result={result} />,
+            },
+          ]}
+        />
+      </div>
     </Card>
   );
 }
@@ -278,8 +286,7 @@ function Results({ outcome, applied, running }: { outcome: Outcome; applied: boo
 function Confirmation({ outcome, onConfirm }: { outcome: Outcome; onConfirm: (prune: boolean) => Promise<void> }) {
   const [prune, setPrune] = useState(false);
   const changed = outcome.results.filter(isChange);
-  // A KV version 1 secret has no version number, and a restore overwrites its only value.
-  const pruned = changed.filter((result) => result.prunes?.length || (!result.current_version && !result.new_version));
+  const pruned = changed.filter((result) => result.prunes?.length);
   if (!changed.length) return null;
   return (
     <Form
