@@ -97,7 +97,7 @@ def test_a_new_cluster_is_initialized_and_unsealed_in_the_browser(ui: Ui) -> Non
         cluster.nodes[0].kill()
 
 
-def test_a_session_is_shared_between_tabs_renewed_while_in_use_and_revoked_when_idle(ui: Ui, api: Api) -> None:
+def test_a_session_is_shared_between_tabs_renewed_while_in_use_and_ends_when_idle(ui: Ui, api: Api) -> None:
     api.write("auth/people/users/idle", {"password": PASSWORD, "token_ttl": "20m"})
     page = ui.open("/share", token="")
     log_in(ui, "idle", "wrong")
@@ -128,7 +128,7 @@ def test_a_session_is_shared_between_tabs_renewed_while_in_use_and_revoked_when_
         ui.expect_text("after 15 minutes without activity")
         expect_heading(other, "Log in")
     assert page.evaluate("sessionStorage['holdfast.session']") is None
-    eventually(lambda: not is_valid(api, token), "the token is revoked")
+    assert is_valid(api, token), "revoking the token would also revoke the tokens and leases that it created"
 
 
 def test_a_revoked_token_ends_the_session(ui: Ui, api: Api) -> None:
@@ -217,7 +217,7 @@ def test_an_ldap_login(ui: Ui, api: Api, tmp_path: Path) -> None:
         log_in(ui, "bob", slapd.PASSWORDS["bob"], method="LDAP", mount="directory")
         ui.click("Account: bob")
         token = session_token(ui)
-        ui.click("Log out")
+        ui.click("Revoke and log out")
         eventually(lambda: not is_valid(api, token), "the token is revoked")
         expect(ui.page.get_by_label("Mount path")).to_have_value("directory")
 

@@ -48,12 +48,16 @@ function AccountDialog({ session, onClose }: { session: Session; onClose: () => 
         ]}
       />
       <p class="muted">
-        {session.issued ? "Logging out revokes this token." : "Logging out does not revoke the token that you entered."}
+        Logging out removes the token from this browser.
+        {session.issued && " Revoking it also revokes its child tokens and the dynamic credentials that it requested."}
       </p>
       <div class="row">
         <Button variant="primary" icon={LogOut} onClick={() => confirmLeaving() && logOut()}>
           Log out
         </Button>
+        {session.issued && (
+          <Button onClick={() => confirmLeaving() && logOut("", { revoke: true })}>Revoke and log out</Button>
+        )}
         <CopyButton value={session.token} label="token">
           Copy token
         </CopyButton>

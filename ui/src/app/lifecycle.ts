@@ -104,13 +104,13 @@ function forget(reason: string): void {
   session.set(null);
 }
 
-/** End the session in every tab, and revoke the token if the UI obtained it. */
-export async function logOut(reason = "", { revoke = true } = {}): Promise<void> {
+/** End the session in every tab. Revoking is never implicit, because it also revokes child tokens and leases. */
+export async function logOut(reason = "", { revoke = false } = {}): Promise<void> {
   if (!session.value) return;
-  const { token, namespace, issued } = session.value;
+  const { token, namespace } = session.value;
   forget(reason);
   tell({ kind: "end", token, reason });
-  if (!issued || !revoke) return;
+  if (!revoke) return;
   try {
     await api.write("auth/token/revoke-self", {}, { token, namespace });
   } catch (error) {
@@ -165,7 +165,7 @@ async function checkToken(): Promise<void> {
   const { token, namespace } = session.value;
   const error = await api.read("auth/token/lookup-self", { token, namespace }).catch((failure: unknown) => failure);
   if (isInvalidToken(error) && session.value?.token === token) {
-    await logOut("Your token has expired or was revoked.", { revoke: false });
+    await logOut("Your token has expired or was revoked.");
   }
 }
 

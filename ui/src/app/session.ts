@@ -8,7 +8,7 @@ export interface Session {
   displayName: string;
   /** The namespace of the login. */
   namespace: string;
-  /** Whether the UI obtained the token by logging in. A token that the user pasted is not renewed or revoked. */
+  /** Whether the UI obtained the token by logging in. A token that the user pasted is never renewed or revoked. */
   issued: boolean;
   /** Whether each request consumes one of the token's uses. Screens then omit optional requests. */
   limitedUses?: boolean;

@@ -87,7 +87,7 @@ export function SecretPage({ secret }: { secret: Item }) {
       badges={<CopyButton value={fullPath(secret)} label="path" />}
       actions={
         <>
-          {can("data", "delete") && !deleted && (
+          {can("data", "delete") && !deleted && (!version || version === latest?.version) && (
             <Button icon={Trash2} label="Delete" onClick={() => setDialog("delete")} />
           )}
           {can("data", "read") && type === "kv" && (
