@@ -1,3 +1,5 @@
+"""The ports that local clusters choose."""
+
 import socket
 
 import pytest
