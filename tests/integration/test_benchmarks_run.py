@@ -85,6 +85,11 @@ def test_a_comparison_is_reported_in_json_and_as_a_table(tmp_path: Path) -> None
 
 
 @pytest.mark.exhaustive
+def test_a_snapshot_import_is_measured_and_its_result_is_checked() -> None:
+    result = json.loads(bench("vault-snapshot", "--secrets=300", "--tokens=150", "--nodes=1", "--format=json"))
+    assert all(result[name] > 0 for name in ("seconds", "command_cpu_s", "command_peak_mib", "nodes_cpu_s"))
+
+
 def test_reads_are_measured_in_a_storm_of_logins() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)

@@ -222,3 +222,12 @@ def test_data_that_no_translator_knows_is_reported(vault: GeneratedVault, tmp_pa
     assert "storage entry sys/future: Holdfast does not import this data (records: 1)" in ended.out
     assert "mount custom/" in ended.out
     assert "nothing was changed" in ended.out
+
+
+def test_the_built_in_agent_registry_of_vault_2_is_reported_only_if_it_is_used(
+    vault: GeneratedVault, tmp_path: Path
+) -> None:
+    entry = vault.mount("agent-registry/", "agent_registry")
+    assert dry_run(tmp_path, vault.to_bytes(), vault.unseal_key).code == 0
+    vault.put(f"logical/{entry['uuid']}/registration", {})
+    assert dry_run(tmp_path, vault.to_bytes(), vault.unseal_key).code == 3

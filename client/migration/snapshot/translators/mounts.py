@@ -54,6 +54,8 @@ def translate(scope: Scope, is_supported: Callable[[Mount], bool]) -> Iterator[S
             yield _translate_token_method(scope, mount)
         elif mount.entry.get("tainted"):
             scope.leave_out("mount", name, "it was being disabled or moved when the snapshot was taken")
+        elif mount.type == "agent_registry" and next(mount.records.names(), None) is None:
+            continue  # every Vault since 2.0 has this mount, and it is unused
         elif not is_supported(mount):
             scope.leave_out("mount", name, f"Holdfast cannot import the type {mount.type}")
         else:
