@@ -83,7 +83,8 @@ class GeneratedVault(SnapshotWriter):
         token, accessor = f"hvs.{secrets.token_hex(12)}", secrets.token_hex(12)
         salted = f"h{hmac.new(self._salt, token.encode(), 'sha256').hexdigest()}"
         ttl_ns = int(_TOKEN_TTL.total_seconds()) * 10**9
-        shared = {"accessor": accessor, "policies": ["app", "default"], "display_name": "token", "entity_id": ""}
+        shared: dict[str, Any] = {"accessor": accessor, "policies": ["app", "default"]}
+        shared |= {"display_name": "token", "entity_id": ""}
         shared |= dict.fromkeys(("num_uses", "period", "explicit_max_ttl"), 0) | {"bound_cidrs": None}
         entry = {"type": 1, "id": token, "parent": "", "path": "auth/token/create", "meta": None, "role": ""}
         entry |= {"creation_time": int(self._now.timestamp()), "ttl": ttl_ns, "namespace_id": "root"}

@@ -77,7 +77,7 @@ class Archive:
 
     def close(self) -> None:
         """Release the temporary file."""
-        self._spool.raw.close()  # type: ignore[attr-defined]  # closing the buffer would retry a failed write
+        self._spool.raw.close()  # closing the buffer would retry a failed write
 
     def matches(self, sums: bytes) -> bool:
         """Return whether a checksum file lists exactly the digests of the metadata and the state, in any order."""

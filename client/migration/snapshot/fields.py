@@ -36,7 +36,7 @@ def parse_time(text: str | None) -> datetime | None:
 def format_time(text: str | None) -> str | None:
     """Convert a stored time to RFC 3339 in UTC, or to None for Go's zero time."""
     moment = parse_time(text)
-    return moment and moment.isoformat()
+    return None if moment is None else moment.isoformat()
 
 
 class Fields:

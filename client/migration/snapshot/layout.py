@@ -80,7 +80,7 @@ def read_namespaces(root: Records) -> list[Namespace]:
 
 def _read_mounts(records: Records, namespace_id: str) -> Iterator[Mount]:
     for table, storage in _STORAGE_PREFIXES.items():
-        entries = []
+        entries: list[dict[str, Any]] = []
         for name in (f"core/{table}", f"core/local-{table}"):
             entries += (records.optional_json(name) or {}).get("entries") or ()
             entries += (records.json(f"{name}/{uuid}") for uuid in records.names(f"{name}/"))  # OpenBao

@@ -187,7 +187,7 @@ class _VersionedMount:
 
 def _format_time(message: Message, number: int) -> str | None:
     moment = message.time(number)
-    return moment and moment.isoformat()
+    return None if moment is None else moment.isoformat()
 
 
 def _without_defaults(**parameters: Any) -> dict[str, Any]:
