@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import hashlib
 import json
 import os
@@ -36,7 +37,7 @@ def vault_snapshot(secrets: int, tokens: int, nodes: int, output_format: str) ->
     the import, a sample of the tokens must read a sample of the secrets.
     """
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as folder:
-        machine = describe(Path(folder)).text()
+        machine = describe(Path(folder))
         file = Path(folder, "vault.snap")
         unseal_key, token_ids = _generate(file, secrets, tokens)
         with LocalCluster.create(Path(folder, "cluster"), nodes) as cluster:
@@ -46,9 +47,10 @@ def vault_snapshot(secrets: int, tokens: int, nodes: int, output_format: str) ->
             for node in cluster.nodes:
                 cluster.unseal(node, keys.shares)
             cluster.wait_serving()
-            result: dict[str, Any] = {"machine": machine, "secrets": secrets, "tokens": tokens, "nodes": nodes}
+            result: dict[str, Any] = {"secrets": secrets, "tokens": tokens, "nodes": nodes}
             result["file_mib"] = file.stat().st_size / 2**20
             result |= _measure_import(cluster, keys.root_token, file, unseal_key)
+            result["machine"] = dataclasses.replace(machine, load_after=os.getloadavg()[0]).text()
             _check_samples(cluster, secrets, token_ids)
     click.echo(json.dumps(result) if output_format == "json" else _format(result))
 
