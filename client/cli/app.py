@@ -10,7 +10,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -87,6 +87,11 @@ class App:
         """Delete a path."""
         with self.client() as client:
             client.logical.delete(path, data)
+
+    def without_vault_variables(self) -> App:
+        """Return the app without the VAULT_* and BAO_* variables, which describe the source during a migration."""
+        own = {name: value for name, value in self.environment.items() if not name.startswith(("VAULT_", "BAO_"))}
+        return replace(self, environment=own)
 
     def quiet_client(self, **overrides: Any) -> Client:
         """Return a client that does not print warnings, for commands that send many requests."""

@@ -33,6 +33,10 @@ class UnsupportedOperation(HoldfastError):
     """The source does not support the operation on this path (HTTP status 405)."""
 
 
+class BadRequest(HoldfastError):
+    """The source rejected the request's parameters (HTTP status 400)."""
+
+
 class JsonApi:
     """A client of the migration source. headers: sent with every request. on_progress: receives each retry reason.
 
@@ -78,13 +82,15 @@ class JsonApi:
     def __repr__(self) -> str:
         return f"<JsonApi {self.address}>"
 
-    def get(self, path: str, *, method: str = "GET") -> tuple[int, Any]:
+    def get(self, path: str, *, method: str = "GET", body: Mapping[str, object] | None = None) -> tuple[int, Any]:
         """Return the status (200, 204 or 404) and the JSON of a response.
 
         Raises PermissionDenied, Unavailable after PATIENCE_S, or HoldfastError. No error contains the path."""
         began, pause = self._clock(), 0.25
         while True:
-            status, response, asked_s = self._once(path, method)
+            status, response, asked_s = self._once(
+                path, method, None if body is None else json_codec.dumps(body).encode()
+            )
             if status in (200, 204, 404):
                 self._patience_s = PATIENCE_S
                 return status, self._parsed(response)
@@ -93,7 +99,7 @@ class JsonApi:
             if 300 <= status < 400:
                 raise Unavailable(f"{self.address} redirects ({status}): use the address of the active node")
             if status and status not in _PASSING:
-                error = UnsupportedOperation if status == 405 else HoldfastError
+                error = {400: BadRequest, 405: UnsupportedOperation}.get(status, HoldfastError)
                 raise error(f"the source returned HTTP status {status}")
             why = f"HTTP status {status}" if status else response.decode()
             if self._clock() - began > self._patience_s:
@@ -102,7 +108,7 @@ class JsonApi:
             self._sleep(max(asked_s, pause * (0.5 + secrets.randbelow(1000) / 1000)))
             pause = min(pause * 2, _PAUSE_S_MAX)
 
-    def _once(self, path: str, method: str) -> tuple[int, bytes, float]:
+    def _once(self, path: str, method: str, body: bytes | None) -> tuple[int, bytes, float]:
         """Return the status, the body and Retry-After in seconds; without a response, status 0 and the reason."""
         connection: http.Connection | None = getattr(self._own, "connection", None)
         if connection is None:
@@ -110,7 +116,9 @@ class JsonApi:
             self._connections.append(connection)
         limits = http.Limits(REQUEST_S_MAX, ANSWER_BYTES_MAX, SILENCE_S_MAX)
         try:
-            response = connection.request(method, f"{self._base}{path}", limits=limits, headers=self._headers)
+            response = connection.request(
+                method, f"{self._base}{path}", limits=limits, body=body, headers=self._headers
+            )
         except http.UntrustedCertificate as error:
             raise LocalError(f"the certificate of {self.address} is not trusted: {error}.", field="source") from None
         except http.ResponseTooLarge:

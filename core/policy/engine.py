@@ -41,6 +41,7 @@ from holdfast.core.policy.evaluation import evaluate
 from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.store import (
+    BLOCKING_TEXT,
     StoredPolicies,
     encode_policy,
     policy_name,
@@ -160,7 +161,11 @@ class _Policies:
         """Report rules that can never match or that deny less than they appear to."""
         accessors = await _mount_accessors(view)
         for name in await _stored_names(view):
-            rules = await self._policies.parse(policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}")) or "")
+            text = policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}")) or ""
+            if text == BLOCKING_TEXT:
+                problem = "the import could not translate this policy, so its tokens are denied every request"
+                yield Finding(name, problem, "write the policy again", invalid=True)
+            rules = await self._policies.parse(text)
             for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
                 yield Finding(name, problem, "correct or remove the rule", invalid=True)
             for problem in islice(weak_restrictions(rules), _PROBLEMS_MAX):

@@ -147,8 +147,8 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
 _DURATION = Duration("A bound on the TTL of the wrapping token that a request may ask for.")
 
 _IGNORED_KEYS = frozenset(("comment", "subscribe_event_types"))
-_IGNORED_CAPABILITIES = frozenset(("recover", "subscribe"))
-"""Capabilities for Vault features that Holdfast lacks. They only grant access, so ignoring them is safe."""
+_IGNORED_CAPABILITIES = frozenset(("recover", "scan", "subscribe"))
+"""Capabilities for features that only Vault or OpenBao has. They only grant access, so ignoring them is safe."""
 
 _RULE_KEYS = frozenset(
     (

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
+from holdfast.client.cli.migrate.cutover import activate, verify
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
 
 if TYPE_CHECKING:
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 120.0
 """How long the target may be unavailable, for example during a leader election."""
-
-_VAULTS = ("VAULT_", "BAO_")
 
 
 @click.group(cls=Group, context_settings=SETTINGS)
@@ -43,6 +42,8 @@ def migrate() -> None:
 
 
 migrate.add_command(vault_snapshot)
+migrate.add_command(verify)
+migrate.add_command(activate)
 
 
 @dataclass(frozen=True)
@@ -132,11 +133,10 @@ def vault(app: App, source: str, options: MigrateOptions, *, prune: bool = False
     from holdfast.client.migration.selection import Selection
     from holdfast.client.migration.vault import VaultSource
 
-    own = {name: value for name, value in app.environment.items() if not name.startswith(_VAULTS)}
     line = ProgressLine()
     with vault_api(app, source, line.print_message) as api:
         return _run(
-            replace(app, environment=own),
+            app.without_vault_variables(),
             VaultSource(api, Selection(options.path, options.to, options.exclude)),
             options,
             line,

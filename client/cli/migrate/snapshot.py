@@ -6,7 +6,6 @@ import importlib.util
 import resource
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
@@ -126,6 +125,5 @@ def _open(file: Path) -> IO[bytes]:
 
 def _connect(app: App) -> Client:
     """Return a client that ignores Vault's variables, which usually still name the source."""
-    environment = {name: value for name, value in app.environment.items() if not name.startswith(("VAULT_", "BAO_"))}
     timeout = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
-    return replace(app, environment=environment).quiet_client(**timeout)
+    return app.without_vault_variables().quiet_client(**timeout)

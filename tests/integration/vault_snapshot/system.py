@@ -23,7 +23,7 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     vault.write("sys/mounts/system-kv", type="kv", local=True, description="tuned", config=config)
     vault.write("sys/mounts/system-consul", type="consul")
     vault.write("sys/auth/system-users", type="userpass", config={**tuning, "token_type": "batch"})
-    lockout = {"lockout_threshold": "3", "lockout_duration": "20m", "lockout_counter_reset": "5m"}
+    lockout = {"lockout_threshold": "3", "lockout_duration": "20m", "lockout_counter_reset_duration": "5m"}
     vault.write("sys/auth/system-users/tune", user_lockout_config=lockout)
     vault.write("sys/auth/system-approle", type="approle")
     vault.write("auth/system-approle/role/slow")
@@ -52,7 +52,7 @@ def capabilities(cluster: Api, policies: list[str], path: str) -> Any:
 
 class TestSystem:
     def test_mounts_keep_their_ids_and_tuning(self, cluster: Api, vault: RaftVault) -> None:
-        for table, path in (("mounts", "system-kv/"),):
+        for table, path in (("mounts", "system-kv/"), ("auth", "system-users/")):
             before, after = (api.read(f"sys/{table}")[path] for api in (vault, cluster))
             for name in ("type", "uuid", "accessor", "description", "local"):
                 assert after[name] == before[name]

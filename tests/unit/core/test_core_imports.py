@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode, Recording, settled
 from support.lease_rig import LeaseRig
+from support.stored_state import findings
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
@@ -277,7 +278,7 @@ async def capabilities(node: CoreNode, policies: list[str], *paths: str) -> list
     [
         ('path "kv/a" { capabilities = ["read"] }\npath "kv/b" { capabilities = ["read"] limit = 5 }', ["a", "c"]),
         ('path "kv/b" { }\n# a comment\npath "kv/a" { policy = "read" capabilities = ["list"] }', ["c"]),
-        ('{"path": {"kv/b": {"capabilities": ["read", "scan"]}}}', ["a", "c"]),
+        ('{"path": {"kv/b": {"capabilities": ["read", "future"]}}}', ["a", "c"]),
         ('path "kv/{{identity.unknown}}" { capabilities = ["deny"] }', []),
         ('path "kv/b" { capabilities = ["deny"]', []),
         ('future = true\npath "kv/a" { capabilities = ["read"] }', []),
@@ -296,6 +297,7 @@ async def test_a_policy_that_cannot_be_enforced_denies_what_it_may_have_restrict
     await node.ask("update", "sys/import/policy", {"name": "odd", "block": True})  # the importer's fallback
     expected = [["read"] if name in readable else ["deny"] for name in "abc"]
     assert await capabilities(node, ["odd", "reader"], "kv/a", "kv/b", "kv/c") == expected
+    assert await findings(node) == ([] if readable else [("sys/policies/acl/odd", "fail")])
     await node.ask("update", "sys/policies/acl/odd", {"policy": "# rewritten"})
     assert await capabilities(node, ["odd", "reader"], "kv/c") == [["read"]]
 

@@ -1,0 +1,71 @@
+"""Chooses the paths on which a token's capabilities are compared: paths that match each rule of its policies."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+
+from holdfast.client.migration.verification.stores import Data, Store
+from holdfast.common.hcl import Body, HclError, parse
+from holdfast.proto.errors import InvalidArgument
+
+_PATHS_PER_REQUEST = 200
+_ANY_NAME = "verify"
+_DIRECTIVE = re.compile(r"\{\{\s*(.*?)\s*\}\}")
+_QUOTED_PATH = re.compile(r'\bpath\s+"([^"]*)"')
+
+_UNUSED = frozenset(("recover", "scan", "subscribe"))
+"""Capabilities for features that Holdfast lacks."""
+
+
+def find_patterns(policy: str) -> list[str]:
+    """Return the path patterns of a policy document."""
+    try:
+        blocks = [item for item in parse(policy).items if item.key == "path"]
+    except (HclError, InvalidArgument):
+        return _QUOTED_PATH.findall(policy)
+    patterns = [block.labels[0] for block in blocks if block.labels]
+    for block in blocks:  # the JSON forms
+        values = block.value.value if isinstance(block.value.value, list) else [block.value]
+        bodies = [value.value for value in values if isinstance(value.value, Body) and not block.labels]
+        patterns += [item.key for body in bodies for item in body.items]
+    return patterns
+
+
+def choose_paths(patterns: Iterable[str], attributes: Mapping[str, str]) -> list[str]:
+    """Return paths that match the patterns. attributes: the values of the template directives, for one entity."""
+    paths = {_ANY_NAME}
+    for pattern in patterns:
+        rendered = _DIRECTIVE.sub(lambda directive: attributes.get(directive[1], _ANY_NAME), pattern)
+        path = "/".join(_ANY_NAME if segment == "+" else segment for segment in rendered.lstrip("/").split("/"))
+        paths.update((f"{path[:-1]}{_ANY_NAME}", path[:-1]) if path.endswith("*") else (path,))
+    return sorted(path for path in paths if path and "," not in path)  # a comma separates paths
+
+
+def read_attributes(entity: Data, groups: Iterable[Data]) -> dict[str, str]:
+    """Return the value of each template directive for an entity."""
+    attributes = dict(_flatten("identity.entity", entity))
+    for alias in entity.get("aliases") or ():
+        attributes.update(_flatten(f"identity.entity.aliases.{alias['mount_accessor']}", alias))
+    for group in groups:
+        attributes.update(_flatten(f"identity.groups.ids.{group['id']}", group))
+        attributes.update(_flatten(f"identity.groups.names.{group['name']}", group))
+    return attributes
+
+
+def _flatten(prefix: str, data: Data) -> Iterator[tuple[str, str]]:
+    yield from ((f"{prefix}.{name}", data[name]) for name in ("id", "name"))
+    for name in ("metadata", "custom_metadata"):
+        yield from ((f"{prefix}.{name}.{key}", value) for key, value in (data.get(name) or {}).items())
+
+
+def read_capabilities(store: Store, namespace: str, accessor: str, paths: list[str]) -> Data | None:
+    """Return a token's capabilities by path; None if the token is not valid or its entity is disabled."""
+    capabilities: dict[str, frozenset[str]] = {}
+    for start in range(0, len(paths), _PATHS_PER_REQUEST):
+        chunk = paths[start : start + _PATHS_PER_REQUEST]
+        data = store.look_up(f"{namespace}sys/capabilities-accessor", accessor=accessor, paths=chunk)
+        if data is None:
+            return None
+        capabilities |= {path: (frozenset(data[path]) - _UNUSED) or frozenset(("deny",)) for path in chunk}
+    return capabilities

@@ -1,0 +1,133 @@
+"""Compares the contents of secrets engines and auth methods."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import NamedTuple
+
+from holdfast.client.migration.verification.comparison import Comparison, digest, select
+from holdfast.client.migration.verification.stores import Data, Store
+
+
+class Collection(NamedTuple):
+    """The objects under a list path.
+
+    fields: the fields to compare. Without fields, only the names are compared.
+    read_path: where an object is read, if not under `list_path`.
+    """
+
+    noun: str
+    list_path: str
+    fields: Sequence[str] = ()
+    read_path: str = ""
+
+
+_LOGIN = ("token_policies", "token_ttl", "token_max_ttl", "token_num_uses")
+_ROLES, _LOGIN_ROLES = Collection("role", "roles/"), Collection("role", "role/", _LOGIN)
+_MAPPINGS = (Collection("group", "groups/", ("policies",)), Collection("user", "users/", ("policies",)))
+_KEY = ("type", "latest_version", "min_decryption_version", "min_encryption_version", "exportable", "deletion_allowed")
+
+_COLLECTIONS: Mapping[str, Sequence[Collection]] = {
+    "transit": [Collection("key", "keys/", _KEY)],
+    "pki": [
+        _ROLES,
+        Collection("issuer", "issuers/"),
+        Collection("certificate", "certs/"),
+        Collection("revocation", "certs/revoked/"),
+    ],
+    "ssh": [_ROLES],
+    "totp": [Collection("key", "keys/")],
+    "database": [
+        _ROLES,
+        Collection("connection", "config/"),
+        Collection("static role", "static-roles/", ("username", "password"), "static-creds/"),
+    ],
+    "ldap": [
+        Collection("role", "role/"),
+        Collection("static role", "static-role/", ("username", "password"), "static-cred/"),
+    ],
+    "aws": [_ROLES],
+    "gcp": [Collection("roleset", "rolesets/"), Collection("static account", "static-accounts/")],
+    "kubernetes": [_ROLES],
+    "rabbitmq": [_ROLES],
+    "auth/token": [Collection("role", "roles/", ("allowed_policies", "disallowed_policies", "orphan"))],
+    "auth/userpass": [Collection("user", "users/", _LOGIN)],
+    "auth/cert": [Collection("role", "certs/", _LOGIN), Collection("CRL", "crls/")],
+    "auth/ldap": _MAPPINGS,
+    "auth/kerberos": _MAPPINGS[:1],
+    "auth/radius": _MAPPINGS[1:],
+    "auth/aws": [Collection("role", "roles/", _LOGIN, "role/")],
+    "auth/gcp": [Collection("role", "roles/", _LOGIN, "role/")],
+    **{f"auth/{name}": [_LOGIN_ROLES] for name in ("approle", "jwt", "oidc", "kubernetes", "azure")},
+}
+
+
+def compare_mount(comparison: Comparison, namespace: str, path: str, entry: Data) -> None:
+    """Compare what a mount holds. entry: the mount's entry in the cluster's `sys/mounts` or `sys/auth`."""
+    base, is_auth = namespace + path, path.startswith("auth/")
+    for collection in _COLLECTIONS.get(f"auth/{entry['type']}" if is_auth else entry["type"], ()):
+        compare_collection(comparison, f"{entry['type']} {collection.noun}", base, collection)
+    if is_auth and entry["type"] == "approle":
+        for role in comparison.list_both("secret ID", f"{base}role/"):
+            accessors = comparison.list_both("secret ID", prefix := f"{base}role/{role}/secret-id/")
+            comparison.compare("secret ID", prefix, accessors, partial(_describe_secret_id, f"{base}role/{role}"))
+    elif entry["type"] == "kv" and (entry.get("options") or {}).get("version", "2") == "2":
+        names = comparison.walk_both("secret", f"{base}metadata/")
+        comparison.compare("secret", base, names, partial(_describe_versioned_secret, base))
+    elif entry["type"] == "kv":
+        comparison.compare("secret", base, comparison.walk_both("secret", base), partial(_describe_secret, base))
+    elif not is_auth:
+        leases = comparison.walk_both("lease", f"{namespace}sys/leases/lookup/{path}")
+        comparison.compare("lease", base, leases, partial(_describe_lease, namespace, path))
+
+
+def compare_collection(comparison: Comparison, kind: str, base: str, collection: Collection) -> None:
+    """Compare the objects under a list path. base: the path of the namespace or mount."""
+    list_path = base + collection.list_path
+    listed: dict[Store, frozenset[str]] = {}
+
+    def describe(store: Store, name: str) -> Data | None:
+        if store not in listed:
+            listed[store] = frozenset(store.list_keys(list_path))
+        if name not in listed[store]:
+            return None
+        if not collection.fields:
+            return {}
+        return select(store.read(base + (collection.read_path or collection.list_path) + name), *collection.fields)
+
+    comparison.compare(kind, list_path, comparison.list_both(kind, list_path), describe)
+
+
+def _describe_secret(base: str, store: Store, name: str) -> Data | None:
+    data = store.read(base + name)
+    return None if data is None else {"data": digest(data)}
+
+
+def _describe_versioned_secret(base: str, store: Store, name: str) -> Data | None:
+    metadata = store.read(f"{base}metadata/{name}")
+    properties = select(metadata, "current_version", "max_versions", "cas_required", "custom_metadata")
+    if metadata is None or properties is None:
+        return None
+    for number, version in (metadata.get("versions") or {}).items():
+        stored = None if version["destroyed"] else store.read(f"{base}data/{name}", version=int(number))
+        data = None if stored is None else stored.get("data")
+        properties[f"version {number}"] = version["destroyed"], None if data is None else digest(data)
+    return properties
+
+
+def _describe_secret_id(role_path: str, store: Store, accessor: str) -> Data | None:
+    data = store.look_up(f"{role_path}/secret-id-accessor/lookup", secret_id_accessor=accessor)
+    return _unless_expired(select(data, "secret_id_num_uses", "expiration_time", "cidr_list"), "expiration_time")
+
+
+def _describe_lease(namespace: str, mount_path: str, store: Store, name: str) -> Data | None:
+    data = store.look_up(f"{namespace}sys/leases/lookup", lease_id=mount_path + name)
+    return _unless_expired(select(data, "expire_time"), "expire_time")
+
+
+def _unless_expired(properties: Data | None, name: str) -> Data | None:
+    """Treat an expired object as missing, because the two stores delete it at different times."""
+    expired = properties is not None and properties[name] is not None and properties[name] <= datetime.now(UTC)
+    return None if expired else properties

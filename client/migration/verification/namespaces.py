@@ -1,0 +1,171 @@
+"""Compares each namespace: its mounts, policies, identities and tokens, and what those tokens may do."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache, partial
+
+from holdfast.client.local_errors import LocalError
+from holdfast.client.migration.verification import capabilities
+from holdfast.client.migration.verification.comparison import Comparison, Result, select
+from holdfast.client.migration.verification.mounts import Collection, compare_collection, compare_mount
+from holdfast.client.migration.verification.stores import Data, Store
+
+_BUILT_IN = ("sys/", "identity/", "cubbyhole/")
+_NOT_PROBED = frozenset(("root", "response-wrapping"))
+"""Built-in policies. Vault's `response-wrapping` also grants a cubbyhole path that only obsolete clients read."""
+
+_TOKEN = ("policies", "identity_policies", "entity_id", "num_uses", "orphan", "expire_time", "explicit_max_ttl")
+_ALIAS = ("id", "name", "mount_accessor", "metadata", "custom_metadata")
+_ENFORCEMENT = (
+    "mfa_method_ids",
+    "auth_method_accessors",
+    "auth_method_types",
+    "identity_group_ids",
+    "identity_entity_ids",
+)
+
+_COLLECTIONS = (
+    Collection("password policy", "sys/policies/password/", ("policy",)),
+    Collection("MFA enforcement", "identity/mfa/login-enforcement/", _ENFORCEMENT),
+    Collection("OIDC key", "identity/oidc/key/"),
+)
+
+
+def verify(source: Store, target: Store, *, concurrency: int, progress: Callable[[int], None]) -> Result:
+    """Compare all namespaces of two stores. Raises LocalError unless both tokens are root tokens."""
+    # With fewer rights, a denied request would look like a missing token or lease.
+    _look_up_root_token(source, "VAULT_TOKEN")
+    own_accessor = _look_up_root_token(target, "HOLDFAST_TOKEN")["accessor"]
+    with ThreadPoolExecutor(concurrency, "verify") as pool:
+        comparison = Comparison(source, target, pool, progress)
+        compare_collection(comparison, "quota", "", Collection("quota", "sys/quotas/rate-limit/"))
+        _compare_audit_devices(comparison)
+        _compare_namespace(comparison, "", own_accessor)
+    return comparison.result
+
+
+def _look_up_root_token(store: Store, variable: str) -> Data:
+    token = store.read("auth/token/lookup-self")
+    if token is None or "root" not in token["policies"]:
+        raise LocalError(f"verification reads every secret and token, so {variable} must be a root token.")
+    return token
+
+
+def _compare_audit_devices(comparison: Comparison) -> None:
+    """Check that each of Vault's audit devices has a counterpart. The cluster may have further devices."""
+    devices = {store: store.read("sys/audit") or {} for store in (comparison.source, comparison.target)}
+    comparison.compare(
+        "audit device", "", devices[comparison.source], lambda store, path: {} if path in devices[store] else None
+    )
+
+
+def _compare_namespace(comparison: Comparison, namespace: str, own_accessor: str) -> None:
+    policies = comparison.walk_both("policy", f"{namespace}sys/policies/acl/")
+    comparison.compare("policy", namespace, policies, partial(_describe_policy, namespace))
+    for collection in _COLLECTIONS:
+        compare_collection(comparison, collection.noun, namespace, collection)
+    merged_into: dict[str, str] = {}
+    for kind, describe in (("entity", partial(_describe_entity, merged_into)), ("group", _describe_group)):
+        path = f"{namespace}identity/{kind}/id/"
+        comparison.compare(kind, path, comparison.list_both(kind, path), partial(describe, path))
+    _compare_tokens(comparison, namespace, own_accessor, merged_into)
+    _compare_mounts(comparison, namespace)
+    children = {store: _list_namespaces(store, namespace) for store in (comparison.source, comparison.target)}
+    names = sorted({name for listed in children.values() for name in listed})
+    comparison.compare("namespace", namespace, names, lambda store, name: {} if name in children[store] else None)
+    for name in names:
+        if all(name in listed for listed in children.values()):
+            is_locked = (comparison.target.read(f"{namespace}sys/namespaces/{name[:-1]}") or {}).get("locked")
+            if is_locked:
+                comparison.fail("namespace", namespace + name, "cannot be compared while it is locked")
+            else:
+                _compare_namespace(comparison, namespace + name, own_accessor)
+
+
+def _list_namespaces(store: Store, namespace: str) -> list[str]:
+    return [f"{name.removesuffix('/')}/" for name in store.list_keys(f"{namespace}sys/namespaces/")]
+
+
+def _compare_mounts(comparison: Comparison, namespace: str) -> None:
+    source, target = (_read_mounts(store, namespace) for store in (comparison.source, comparison.target))
+
+    def describe(store: Store, path: str) -> Data | None:
+        entry = (source if store is comparison.source else target).get(path)
+        return entry and select({**entry, **entry["config"]}, "accessor", "default_lease_ttl", "max_lease_ttl")
+
+    comparison.compare("mount", namespace, sorted({*source, *target}), describe)
+    for path in sorted(source.keys() & target.keys()):
+        compare_mount(comparison, namespace, path, target[path])
+
+
+def _read_mounts(store: Store, namespace: str) -> dict[str, Data]:
+    engines, methods = (store.read(f"{namespace}sys/{table}") or {} for table in ("mounts", "auth"))
+    mounts = {**engines, **{f"auth/{path}": entry for path, entry in methods.items()}}
+    return {path: entry for path, entry in mounts.items() if path not in _BUILT_IN}
+
+
+def _describe_policy(namespace: str, store: Store, name: str) -> Data | None:
+    return {} if name == "root" else select(store.read(f"{namespace}sys/policies/acl/{name}"), "policy")
+
+
+def _describe_entity(merged_into: dict[str, str], path: str, store: Store, entity_id: str) -> Data | None:
+    """Describe everything from which the capabilities of an entity's future tokens follow.
+
+    merged_into: receives this entity's ID for each entity that was merged into it.
+    """
+    entity = store.read(path + entity_id)
+    properties = select(entity, "name", "disabled", "policies", "metadata", "group_ids", "merged_entity_ids")
+    if entity is None or properties is None:
+        return None
+    merged_into.update(dict.fromkeys(properties["merged_entity_ids"] or (), entity_id))
+    return {**properties, "aliases": {alias["id"]: select(alias, *_ALIAS) for alias in entity.get("aliases") or ()}}
+
+
+def _describe_group(path: str, store: Store, group_id: str) -> Data | None:
+    group = store.read(path + group_id)
+    properties = select(group, "name", "type", "policies", "metadata", "member_entity_ids", "member_group_ids")
+    if group is None or properties is None:
+        return None
+    return {**properties, "alias": select(group.get("alias") or None, "id", "name", "mount_accessor")}
+
+
+def _compare_tokens(comparison: Comparison, namespace: str, own_accessor: str, merged_into: Data) -> None:
+    """Compare every token, and then the capabilities of one token for each combination of policies and entity."""
+    in_vault: dict[str, Data] = {}
+    samples: dict[object, str] = {}
+
+    def describe_token(store: Store, accessor: str) -> Data | None:
+        token = select(store.look_up(f"{namespace}auth/token/lookup-accessor", accessor=accessor), *_TOKEN)
+        if token is None or (token["num_uses"] or 0) < 0:  # Vault marks a token that it is revoking in this way
+            return None
+        token["entity_id"] = merged_into.get(token["entity_id"], token["entity_id"])
+        if store is comparison.source:
+            in_vault[accessor] = token
+        elif accessor in in_vault:
+            samples.setdefault((in_vault[accessor]["policies"], in_vault[accessor]["entity_id"]), accessor)
+        return token
+
+    @cache
+    def read_source(path: str) -> Data:
+        return comparison.source.read(namespace + path) or {}
+
+    @cache
+    def find_patterns(policy: str) -> list[str]:
+        return capabilities.find_patterns(read_source(f"sys/policies/acl/{policy}").get("policy") or "")
+
+    def describe_capabilities(store: Store, accessor: str) -> Data | None:
+        token, attributes = in_vault[accessor], {}
+        if token["entity_id"] and (entity := read_source(f"identity/entity/id/{token['entity_id']}")):
+            groups = (read_source(f"identity/group/id/{group_id}") for group_id in entity.get("group_ids") or ())
+            attributes = capabilities.read_attributes(entity, filter(None, groups))
+        policies = {*(token["policies"] or ()), *(token["identity_policies"] or ())} - _NOT_PROBED
+        paths = capabilities.choose_paths((found for name in policies for found in find_patterns(name)), attributes)
+        return capabilities.read_capabilities(store, namespace, accessor, paths)
+
+    listed = comparison.list_both("token", f"{namespace}auth/token/accessors/")
+    is_own_imported = comparison.source.look_up("auth/token/lookup-accessor", accessor=own_accessor) is not None
+    accessors = [accessor for accessor in listed if accessor != own_accessor or is_own_imported]
+    comparison.compare("token", namespace, accessors, describe_token)
+    comparison.compare("capabilities", namespace, sorted(samples.values()), describe_capabilities)
