@@ -1,7 +1,7 @@
 """Search in the names and custom metadata of the secrets below a folder: a LIST request with `search`.
 
-Names are encrypted, so there is no index. A request scans for a bounded time and returns a cursor. All names are
-scanned before any metadata, because a name costs a fraction of a metadata record.
+Names are encrypted, so there is no index. A request scans for a bounded time and returns a cursor. Names are
+scanned ahead of the metadata, because a name costs a fraction of a metadata record.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _STAGES = {ALL: (NAMES, METADATA), NAMES: (NAMES,), METADATA: (METADATA,)}
 MATCHES_DEFAULT, MATCHES_MAX = 100, 1000
 WORDS_MAX = 16
 
-WORK_MAX = 25_000
+WORK_MAX = 20_000
 """The work of one request, in scanned names. Reading a metadata record or entering a folder counts as `_RECORD_WORK`.
 
 The work never depends on a record's content, so the place where a page ends reveals nothing about hidden metadata.
@@ -31,12 +31,16 @@ _WORK_WITH_MATCHES_MAX = 5000
 _RECORD_WORK = 10
 _YIELD_WORK = 250
 
+_SEPARATOR = "//"
+"""Separates the two names in a cursor. No path contains it or begins with a slash."""
+
 SEARCH: Mapping[str, Field] = {
     "search": Text(
         "Search at any depth for the secrets whose path or custom metadata contains all of these words, ignoring case."
         " Send the response's `next` as `after` until it is empty.",
         bytes_max=512,
     ),
+    "after": Text("The last key of the previous page, or the `next` of a search.", bytes_max=4096),
     "search_in": Text("With `search`: what to search. Defaults to all.", choices=tuple(_STAGES)),
 }
 
@@ -78,12 +82,27 @@ class _Search:
 
     async def page(self) -> Response:
         """Scan from the request's cursor until the page is full, its work is done, or the search is complete."""
-        start, cursor = Cursor.parse(self._ctx.data["after"] or "", max(len(self._stages), 1)), ""
-        for stage in range(start.stage, len(self._stages)):
-            if last := await self._scan(self._stages[stage], start.name if stage == start.stage else ""):
-                cursor = str(Cursor(stage, last))
-                break
-        return Response(data={"matches": self._matches, "scanned": self._scanned, "next": cursor})
+        start = Cursor.parse(self._ctx.data["after"] or "", max(len(self._stages), 1))
+        if len(self._stages) == 2 and not start.stage:
+            cursor = await self._scan_both(start.name)
+        else:
+            last = await self._scan(self._stages[start.stage], start.name) if self._stages else ""
+            cursor = Cursor(start.stage, last) if last else None
+        return Response(data={"matches": self._matches, "scanned": self._scanned, "next": str(cursor or "")})
+
+    async def _scan_both(self, after: str) -> Cursor | None:
+        """Scan the names, and then the metadata. after: the positions of both scans, or only that of the names.
+
+        A page without a matching name also scans a little metadata, so that common metadata is found early.
+        """
+        name, _, metadata_name = after.rpartition(_SEPARATOR) if _SEPARATOR in after else (after, "", "")
+        if not (name := await self._scan(NAMES, name)):
+            last = await self._scan(METADATA, metadata_name)
+            return Cursor(1, last) if last else None
+        if not self._matches:
+            self._work = self._yielded_at = WORK_MAX - WORK_MAX // 4
+            metadata_name = await self._scan(METADATA, metadata_name) or metadata_name
+        return Cursor(0, name + _SEPARATOR + metadata_name if metadata_name else name)
 
     async def _scan(self, stage: str, after: str) -> str:
         """Collect the matches of one stage. Return the name at which the page ends, or "" if the stage is complete."""

@@ -60,6 +60,16 @@ async def test_pages_are_bounded_and_find_each_secret_once(parameters: Any, monk
     assert sorted(match["path"] for page in pages for match in page["matches"]) == sorted(set(names))
 
 
+async def test_common_metadata_is_found_before_all_names_are_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(search, "WORK_MAX", 8)
+    rig = await KvRig().start()
+    for number in range(30):
+        await rig.write(f"secret/metadata/{number}", {"custom_metadata": {"owner": "ops"}})
+    pages = await search_pages(rig, "secret/metadata", "ops")
+    assert pages[0]["matches"]
+    assert sorted(int(match["path"]) for page in pages for match in page["matches"]) == list(range(30))
+
+
 async def test_neither_matches_nor_cursors_reveal_names_in_unlistable_folders(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "WORK_MAX", 1)
     rig = await KvRig().start()
@@ -73,7 +83,8 @@ async def test_neither_matches_nor_cursors_reveal_names_in_unlistable_folders(mo
     assert "deeper" not in json.dumps(pages)
     assert await found(rig, "secret/metadata", "db", token) == ["open/db"]
     chosen = await rig.ask("list", "secret/metadata", {"search": "db", "after": "0:closed/deeper/a"}, token=token)
-    assert chosen == {"matches": [], "scanned": 0, "next": "0:closed/"}
+    assert (chosen["matches"], chosen["next"].startswith("0:closed/")) == ([], True)
+    assert "deeper" not in chosen["next"]
     with pytest.raises(PermissionDenied):
         await found(rig, "secret/metadata/closed/", "db", token)
 
