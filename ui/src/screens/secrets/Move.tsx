@@ -76,7 +76,7 @@ export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void 
         </div>
         <TextField
           label="Destination"
-          hint="Include the mount. The history goes along, and an existing secret is never overwritten."
+          hint="Include the mount. The history is kept, and an existing secret is never overwritten."
           mono
           value={text}
           onChange={setText}
@@ -91,30 +91,32 @@ export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void 
             flush
             title={`${formatCount(succeeded, "secret")} ${shown.preview ? `will be ${verb}` : verb}${failed.length ? `, ${failed.length} ${shown.preview ? "cannot" : "failed"}` : ""}${shown.done ? "" : " so far"}`}
           >
-            <Table
-              label="Results"
-              pageSize={6}
-              rows={[...failed, ...shown.results.filter((result) => result.status !== "failed")]}
-              rowKey={(result) => result.source}
-              empty={<Empty title="The folder has no secrets" />}
-              columns={[
-                { header: "Secret", cell: (result) => <code>{result.source.slice(source.length)}</code> },
-                {
-                  header: "Result",
-                  cell: ({ status }) => (
-                    <Badge tone={status === "failed" ? "danger" : "success"}>
-                      {shown.preview && status === verb ? "ready" : status}
-                    </Badge>
-                  ),
-                },
-                {
-                  header: "Notes",
-                  cell: ({ error, notes = [] }) => (
-                    <span class="muted">{[error, ...notes].filter(Boolean).join(" ")}</span>
-                  ),
-                },
-              ]}
-            />
+            <div class="outcomes">
+              <Table
+                label="Results"
+                pageSize={6}
+                rows={[...failed, ...shown.results.filter((result) => result.status !== "failed")]}
+                rowKey={(result) => result.source}
+                empty={<Empty title="The folder has no secrets" />}
+                columns={[
+                  { header: "Secret", cell: (result) => <code>{result.source.slice(source.length)}</code> },
+                  {
+                    header: "Result",
+                    cell: ({ status }) => (
+                      <Badge tone={status === "failed" ? "danger" : "success"}>
+                        {shown.preview && status === verb ? "ready" : status}
+                      </Badge>
+                    ),
+                  },
+                  {
+                    header: "Notes",
+                    cell: ({ error, notes = [] }) => (
+                      <span class="muted">{[error, ...notes].filter(Boolean).join(" ")}</span>
+                    ),
+                  },
+                ]}
+              />
+            </div>
           </Card>
         )}
       </Form>

@@ -240,7 +240,7 @@ function Results({ outcome, applied, running }: { outcome: Outcome; applied: boo
           {warning}
         </Alert>
       ))}
-      <div class="restored">
+      <div class="outcomes">
         <Table
           label="Affected secrets"
           pageSize={20}
