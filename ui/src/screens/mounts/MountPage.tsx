@@ -31,8 +31,8 @@ function rankOf({ list }: Collection): number {
   return index < 0 ? MAIN_COLLECTIONS.length : index;
 }
 
-/** Vault's older names for collections that are also listed under their current names. */
-const LEGACY_COLLECTIONS = /whitelist|blacklist/;
+/** Vault's older names for other collections, and the collections that the Identity screen shows. */
+const HIDDEN_COLLECTIONS = /whitelist|blacklist|^(entity|group)(-alias)?\/(id|name)$/;
 
 export function MountPage({ kind, name }: { kind: MountKind; name: string }) {
   const { title, screen, prefix, noun } = KINDS[kind];
@@ -91,7 +91,7 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
       {(endpoints) => {
         const storesSecrets = /^(kv|(ns_)?cubbyhole)$/.test(mount.type); // reading one must be a deliberate act
         const collections = (storesSecrets ? [] : collectionsOf(endpoints))
-          .filter(({ list }) => !LEGACY_COLLECTIONS.test(list.template))
+          .filter(({ list }) => !HIDDEN_COLLECTIONS.test(list.template))
           .sort((a, b) => rankOf(a) - rankOf(b));
         const settings = settingsOf(endpoints);
         const views = [
