@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple
 
 from holdfast.client.migration.verification.comparison import Comparison, digest, select
@@ -86,18 +86,20 @@ def compare_mount(comparison: Comparison, namespace: str, path: str, entry: Data
 def compare_collection(comparison: Comparison, kind: str, base: str, collection: Collection) -> None:
     """Compare the objects under a list path. base: the path of the namespace or mount."""
     list_path = base + collection.list_path
-    listed: dict[Store, frozenset[str]] = {}
+
+    @cache
+    def list_folder(store: Store, folder: str) -> frozenset[str]:
+        return frozenset(store.list_keys(list_path + folder))
 
     def describe(store: Store, name: str) -> Data | None:
-        if store not in listed:
-            listed[store] = frozenset(store.list_keys(list_path))
-        if name not in listed[store]:
+        folder = name[: name.rfind("/") + 1]
+        if name not in list_folder(store, "") and name.removeprefix(folder) not in list_folder(store, folder):
             return None
         if not collection.fields:
             return {}
         return select(store.read(base + (collection.read_path or collection.list_path) + name), *collection.fields)
 
-    comparison.compare(kind, list_path, comparison.list_both(kind, list_path), describe)
+    comparison.compare(kind, list_path, comparison.walk_both(kind, list_path), describe)
 
 
 def _describe_secret(base: str, store: Store, name: str) -> Data | None:
