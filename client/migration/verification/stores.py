@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import quote, urlencode
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 Data = Mapping[str, Any]
 
 
-class Store(Protocol):
+class Store(Hashable, Protocol):
     """A secret store, used with a root token. Paths include the namespace. Methods are called from several threads."""
 
     def read(self, path: str, **parameters: object) -> Data | None:
