@@ -206,7 +206,9 @@ class Acl:
         outside: omit the patterns that can only match below this prefix.
         """
         return tuple(
-            None if outside and prefix.startswith(outside) else source.rule.template.fill(subject)
+            None
+            if outside and prefix.startswith(outside)
+            else source.rule.template.fill(subject, allow_slash=Capability.DENY in source.rule.capabilities)
             for source, prefix in zip(self._templated, self._template_prefixes, strict=True)
             if source.rule.template
         )

@@ -10,7 +10,8 @@ its policy and rendered per entity. As in Vault, a rule whose template cannot be
 is missing, the entity is not in the group, or the value is unsafe.
 
 A value is unsafe if it is empty, is `+`, or contains `*`, `/` or a control character. A safe value therefore stays
-within one segment and cannot add a wildcard.
+within one segment and cannot add a wildcard. A `deny` rule also accepts `/`, as Vault does, because ignoring that rule
+would grant access.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from dataclasses import dataclass, field
 
 from holdfast.core.request import PATH_BYTES_MAX
 
-_UNSAFE = re.compile(r"[*/\x00-\x1f\x7f-\x9f]")
+_UNSAFE = re.compile(r"[*\x00-\x1f\x7f-\x9f]")
 
 _DIRECTIVE = re.compile(
     r"""identity\.(?:
@@ -124,13 +125,13 @@ class Template:
         """The pattern with a letter in place of each directive. It has the same wildcards as every rendering."""
         return "".join(part if isinstance(part, str) else "x" for part in self.parts)
 
-    def fill(self, subject: Subject | None) -> str | None:
+    def fill(self, subject: Subject | None, *, allow_slash: bool = False) -> str | None:
         """Render the pattern for a subject. Return None if that is impossible or the token has no entity."""
         if subject is None:
             return None
         texts: list[str] = []
         for part in self.parts:
-            text = part if isinstance(part, str) else _value(part, subject)
+            text = part if isinstance(part, str) else _value(part, subject, allow_slash=allow_slash)
             if text is None:
                 return None
             texts.append(text)
@@ -159,9 +160,11 @@ def parse(pattern: str) -> Template | None:
     return Template(tuple(part for part in parts if part != ""))
 
 
-def _value(directive: Directive, subject: Subject) -> str | None:
+def _value(directive: Directive, subject: Subject, *, allow_slash: bool) -> str | None:
     value = _attribute(directive, subject)
-    return None if not value or value == "+" or _UNSAFE.search(value) else value
+    if not value or value == "+" or _UNSAFE.search(value) or ("/" in value and not allow_slash):
+        return None
+    return value
 
 
 def _attribute(directive: Directive, subject: Subject) -> str | None:

@@ -21,11 +21,13 @@ def matches(pattern: str, path: str) -> bool:
     return re.fullmatch("/".join(parts) + (".*" if glob else ""), path, re.DOTALL) is not None
 
 
-def filled(pattern: str, facts: Mapping[str, str]) -> str | None:
+def filled(pattern: str, facts: Mapping[str, str], *, denies: bool = False) -> str | None:
     """A pattern with its templates replaced. facts: by what stands between the braces."""
     for directive in re.findall(r"\{\{(.*?)\}\}", pattern):
         value = facts.get(directive.strip(), "")
-        if value in ("", "+") or any(character in "*/" or ord(character) < 32 for character in value):
+        if value in ("", "+") or any(
+            character in ("*" if denies else "*/") or ord(character) < 32 for character in value
+        ):
             return None
     return re.sub(r"\{\{(.*?)\}\}", lambda found: facts[found[1].strip()], pattern)
 

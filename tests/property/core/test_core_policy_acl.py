@@ -241,7 +241,13 @@ def test_templates_are_filled_as_the_naive_ones_are(
     subject, facts = who
     compiled = Acl({name: read(as_hcl([rule for of, rule in named if of == name])) for name in ("p", "q")})
     for acl, filled in (
-        (compiled.of(subject), [{**r, "path": naive_policy.filled(r["path"], facts)} for _, r in named]),
+        (
+            compiled.of(subject),
+            [
+                {**r, "path": naive_policy.filled(r["path"], facts, denies="deny" in r["capabilities"])}
+                for _, r in named
+            ],
+        ),
         (compiled.of(None), [r for _, r in named if "{{" not in r["path"]]),
     ):
         kept = [rule for rule in filled if rule["path"] is not None]
