@@ -10,6 +10,9 @@ group/<id>                           the group, with its alias, member groups an
 group-name/<lowercase name>          the group's ID
 group-alias/<id>                     the ID of the alias's group
 group-alias-of/<accessor>/<hash>     the ID of the alias's group
+imported-mount/<accessor>            empty; the mount has entries in one of the next two indexes
+imported-entity/<accessor>/<hash>    the name of an entity alias from Vault, below the hash of its lower-case form
+imported-group/<accessor>/<hash>     the same for a group alias
 member/<group>/<entity>              empty; only for listing members, since the entity record is authoritative
 mfa                                  MFA methods and login enforcements (`mfa/settings.py`)
 factor/<entity>/<method>             an entity's MFA secret (`mfa/factors.py`)
@@ -23,16 +26,18 @@ from __future__ import annotations
 import hashlib
 import string
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from typing import TypeVar
+from typing import Literal, TypeVar
 from uuid import UUID
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.names import Page, all_names, scan, scan_sorted, select_names
+from holdfast.core.plugin.names import Page, all_names, paced, scan, scan_sorted, select_names
 from holdfast.proto.errors import AlreadyExists, Corruption
 
 N = TypeVar("N", Entity, Group)
+
+AliasKind = Literal["entity", "group"]
 
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 """A translation table that lowercases only ASCII letters.
@@ -246,6 +251,28 @@ class Directory:
         for entity_id in entity_ids:
             self._view.delete(f"member/{group_id}/{entity_id}")
 
+    # --- aliases imported from Vault
+
+    def ignore_case_of(self, kind: AliasKind, alias: Alias) -> None:
+        """Let logins match an imported alias in any letter case, as they did in Vault."""
+        self._view.put(f"imported-mount/{alias.mount_accessor}", b"")
+        path = _alias_path(f"imported-{kind}", alias.mount_accessor, alias.name.lower())
+        self._view.put(path, alias.name.encode(errors="surrogatepass"))
+
+    async def imported_spellings(self, kind: AliasKind, accessor: str, names: Sequence[str]) -> tuple[str, ...]:
+        """Return the names, each spelled like the imported alias that it matches, unless an alias has it exactly."""
+        if not names or not await self._view.parsed(f"imported-mount/{accessor}", _exists):
+            return tuple(names)
+        return tuple([await self._imported_spelling(kind, accessor, name) async for name in paced(names)])
+
+    async def _imported_spelling(self, kind: AliasKind, accessor: str, name: str) -> str:
+        record = await self._view.get(_alias_path(f"imported-{kind}", accessor, name.lower()))
+        if record is None or (imported := record.decode(errors="surrogatepass")) == name:
+            return name
+        find = self.entity_of_alias if kind == "entity" else self.group_of_alias
+        # The index is not updated when an alias is renamed or deleted.
+        return imported if await find(accessor, name) is None and await find(accessor, imported) is not None else name
+
     # --- listing
 
     def scan(self, kind: str, after: str, *, alphabetical: bool = False) -> AsyncGenerator[str, None]:
@@ -300,6 +327,10 @@ def _verified(record: N, matches: bool) -> N:  # noqa: FBT001
     A torn read can cause a mismatch; the request is then re-evaluated.
     """
     return _require(record if matches else None)
+
+
+def _exists(record: bytes | None) -> bool:
+    return record is not None
 
 
 def _id(record: bytes | None) -> str | None:

@@ -106,8 +106,9 @@ _ENFORCEMENT: Mapping[str, Field] = {
     "entities": fields.Ids("IDs of the entities that require MFA.", count_max=_LIST_MAX),
 }
 
-_ENTITIES: Mapping[str, Field] = {"entities": Objects("Entities to store.", members=_ENTITY)}
-_GROUPS: Mapping[str, Field] = {"groups": Objects("Groups to store.", members=_GROUP)}
+_CASE: Mapping[str, Field] = {"ignore_case": Boolean("Let logins match the aliases in any letter case.", default=False)}
+_ENTITIES: Mapping[str, Field] = {"entities": Objects("Entities to store.", members=_ENTITY), **_CASE}
+_GROUPS: Mapping[str, Field] = {"groups": Objects("Groups to store.", members=_GROUP), **_CASE}
 _MFA: Mapping[str, Field] = {
     "methods": Objects("All TOTP methods.", members={"id": _Id("ID of the method."), **METHOD_FIELDS}),
     "enforcements": Objects("All login enforcements.", members=_ENFORCEMENT),
@@ -130,6 +131,8 @@ async def _import_entities(ctx: HandlerContext, view: StorageView) -> Response:
         stored = {name: value for name, value in item.items() if name not in ("aliases", "totp_secrets")}
         entity = Entity(**stored, aliases=tuple(Alias(**alias) for alias in item["aliases"]))
         await entities.put_entity(entity, await entities.entity(entity.id))
+        for alias in entity.aliases if ctx.data["ignore_case"] else ():
+            entities.ignore_case_of("entity", alias)
         for secret in item["totp_secrets"]:
             factors.put(store_of(view), entity.id, secret["method_id"], factors.Factor(key=_totp_key(secret)))
     return Response()
@@ -144,7 +147,10 @@ async def _import_groups(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     async for item in paced(ctx.data["groups"]):
         converted = {"type": GroupType(item["type"]), "alias": item["alias"] and Alias(**item["alias"])}
-        await groups.put_group(Group(**{**item, **converted}), await groups.group(item["id"]))
+        group = Group(**{**item, **converted})
+        await groups.put_group(group, await groups.group(group.id))
+        if group.alias and ctx.data["ignore_case"]:
+            groups.ignore_case_of("group", group.alias)
     return Response()
 
 

@@ -71,15 +71,19 @@ async def entity_of_login(
 
 
 async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login) -> Login:
-    """For a case-insensitive auth method, return the login with its alias name spelled as it is already stored.
+    """Return the login with its names spelled as they are already stored, where letter case does not matter.
 
+    It does not for the alias name of a case-insensitive auth method, or for any alias that was imported from Vault.
     The stored alias is not renamed, because policy templates may depend on it.
     """
-    spellings = await Directory(view).spellings_of_alias(mount_accessor, login.alias) if login.case_insensitive else ()
-    if not spellings:
-        return login
-    alias, *others = dict.fromkeys((*spellings, *login.other_aliases))
-    return msgspec.structs.replace(login, alias=alias, other_aliases=tuple(others))
+    directory = Directory(view)
+    spellings = await directory.spellings_of_alias(mount_accessor, login.alias) if login.case_insensitive else ()
+    names = (*(spellings or (login.alias,)), *login.other_aliases)
+    alias, *others = dict.fromkeys(await directory.imported_spellings("entity", mount_accessor, names))
+    groups = login.groups and await directory.imported_spellings(
+        "group", mount_accessor, login.groups[:GROUP_ALIASES_MAX]
+    )
+    return msgspec.structs.replace(login, alias=alias, other_aliases=tuple(others), groups=groups)
 
 
 async def entities_of_aliases(directory: Directory, mount_accessor: str, names: Sequence[str]) -> list[Entity]:
@@ -92,7 +96,8 @@ async def refresh_groups(view: StorageView, entity_id: str, mount_accessor: str,
     directory = Directory(view)
     existing = await directory.moved(entity_id)
     if existing is not None:
-        entity = await _with_external_groups(directory, existing, mount_accessor, groups)
+        names = await directory.imported_spellings("group", mount_accessor, groups[:GROUP_ALIASES_MAX])
+        entity = await _with_external_groups(directory, existing, mount_accessor, names)
         if entity != existing:
             await directory.put_entity(entity, existing)
 

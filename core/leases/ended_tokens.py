@@ -101,6 +101,8 @@ class EndedTokens:
             entry = await store.entry_at(view, child)
             if entry is not None:
                 await store.revoke(view, AuthenticatedToken(child, entry, scope))
+            elif namespace_id := await view.get(f"child/{token_hash}/{child}"):
+                await _revoke_in_namespace(txn, namespace_id.decode(), child)
             view.delete(f"child/{token_hash}/{child}")
         records = await remove_below(txn, cubbyhole_of(scope, token_hash), RECORDS)
         after = await expiration.mark_page(txn, f"token/{token_hash}", now, after=self._after.get(token_hash, ""))
@@ -115,6 +117,16 @@ class EndedTokens:
             txn.delete(wrapped)
         view.delete(f"ended/{token_hash}")
         return True
+
+
+async def _revoke_in_namespace(txn: Transaction, namespace_id: str, token_hash: str) -> None:
+    """Revoke an imported token whose parent was in another namespace, unless the token or its namespace is gone."""
+    table = await stored_namespaces(txn)
+    path = table.paths_by_id.get(namespace_id)
+    if path is not None and (scope := table.scope(path)) is not None:
+        view = txn.view(tokens_prefix(scope))
+        if (entry := await store.entry_at(view, token_hash)) is not None:
+            await store.revoke(view, AuthenticatedToken(token_hash, entry, scope))
 
 
 def _no_op() -> None:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline import response_codec
@@ -122,15 +123,26 @@ async def _import_tokens(ctx: HandlerContext, tree: StorageView) -> Response:
             raise InvalidArgument("only a token in the root namespace can have the root policy", field="tokens")
         if item["mount_accessor"] not in uuids:
             raise InvalidArgument("a token's auth method is not enabled: import the mount first", field="tokens")
-        parent = await store.hash_of(view, item["parent"]) if item["parent"] else ""
+        parent_scope = namespaces.scope_of_token(item["parent"]) if item["parent"] else ctx.scope
+        parent = await store.hash_of(view, item["parent"]) if item["parent"] and parent_scope == ctx.scope else ""
         entry, token_hash = _entry(item, parent, uuids[item["mount_accessor"]]), await store.hash_of(view, token)
         existing = await store.entry_at(view, token_hash)
         if existing is not None and existing.accessor != entry.accessor:
             raise AlreadyExists("this cluster has another token with the ID of an imported token: revoke it first")
         await store.create(view, entry, ctx.random_bytes, ctx.scope, token)
+        if parent_scope != ctx.scope:
+            await _link_to_parent(tree.view(store.tokens_prefix(parent_scope)), item["parent"], token_hash, ctx.scope)
         if item["wrapped"] is not None:
             wrapping.put(tree, AuthenticatedToken(token_hash, entry, ctx.scope), await _wrapped(item["wrapped"], entry))
     return Response()
+
+
+async def _link_to_parent(parent_store: StorageView, parent: str, token_hash: str, scope: Scope) -> None:
+    """Have the cleanup after a parent in another namespace revoke a token, which is itself stored as an orphan."""
+    parent_hash = await store.hash_of(parent_store, parent)
+    if await store.entry_at(parent_store, parent_hash) is None:
+        raise InvalidArgument("a token's parent in another namespace does not exist: import it first", field="tokens")
+    parent_store.put(f"child/{parent_hash}/{token_hash}", scope.id.encode())
 
 
 def _entry(item: Mapping[str, Any], parent_hash: str, mount_uuid: str) -> TokenEntry:

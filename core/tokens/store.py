@@ -6,7 +6,7 @@ token                    "hfs." + 32 random bytes in base64url; outside the root
 salt                     32 random bytes, generated once
 id/<hash>                the token's entry; <hash> = HMAC-SHA-256(salt, "id:" token)
 accessor/<hash>          the token's hash; <hash> = HMAC-SHA-256(salt, "accessor:" accessor)
-child/<hash>/<hash>      empty: the second token is a child of the first
+child/<hash>/<hash>      the second token is a child of the first; empty, or the child's namespace ID if that differs
 vault-key                the key that verifies tokens imported from Vault (`vault_tokens.py`)
 access-key/<name>        the token's access key (`access_keys.py`)
 ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)

@@ -8,7 +8,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import jwt
 import pytest
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.hazmat.primitives.twofactor.totp import TOTP
 from support.vault_snapshots import Api, RaftVault
 
@@ -19,6 +21,10 @@ CALLBACK = "http://127.0.0.1:1/callback"
 POLICY = """
 path "identity/oidc/token/*" { capabilities = ["read"] }
 path "sys/policies/acl/{{identity.entity.metadata.may_read}}" { capabilities = ["read"] }
+"""
+INTERN_POLICY = """
+path "reviews/*" { capabilities = ["read"] }
+path "reviews/{{identity.entity.metadata.team}}/*" { capabilities = ["deny"] }
 """
 
 
@@ -48,7 +54,26 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     groups["outer"] = group("outer", member_group_ids=[groups["inner"], groups["external"]], policies="staff")
     vault.write("identity/group-alias", name="Sales", mount_accessor=accessor, canonical_id=groups["external"])
     held = {"ids": ids, "groups": groups, "tokens": {name: auth["client_token"] for name, auth in logins.items()}}
-    return held | _fill_mfa(vault, ids) | _fill_oidc(vault, ids["ann"], held["tokens"]["ann"])
+    return held | _fill_jwt(vault) | _fill_mfa(vault, ids) | _fill_oidc(vault, ids["ann"], held["tokens"]["ann"])
+
+
+def _fill_jwt(vault: RaftVault) -> dict[str, Any]:
+    """Create aliases that are spelled differently from the claims that they match."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    pem = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    vault.write("sys/policies/acl/intern", policy=INTERN_POLICY)
+    vault.write("sys/auth/staff-jwt", type="jwt")
+    vault.write("auth/staff-jwt/config", jwt_validation_pubkeys=[pem])
+    vault.write("auth/staff-jwt/role/r", role_type="jwt", user_claim="sub", groups_claim="groups", bound_audiences="a")
+    accessor = vault.read("sys/auth")["staff-jwt/"]["accessor"]
+    for kind, name, body in (
+        ("entity", "Former-Employee", {"disabled": True}),
+        ("entity", "Intern", {"policies": "intern", "metadata": {"team": "eu/sales"}}),
+        ("group", "Contractors", {"type": "external", "policies": "contractor"}),
+    ):
+        owner = vault.write(f"identity/{kind}", name=name, **body)["data"]["id"]
+        vault.write(f"identity/{kind}-alias", name=name, mount_accessor=accessor, canonical_id=owner)
+    return {"jwt_key": key}
 
 
 def _fill_mfa(vault: RaftVault, ids: dict[str, str]) -> dict[str, Any]:
@@ -126,6 +151,28 @@ class TestIdentity:
     def test_a_disabled_entity_stays_disabled(self, cluster: Api, held: Any) -> None:
         assert _log_in(cluster, "disabled").status_code == 403
         assert cluster.request("GET", "auth/token/lookup-self", token=held["tokens"]["disabled"]).status_code == 403
+
+    def test_a_login_in_another_letter_case_gets_the_same_restrictions(
+        self, cluster: Api, vault: RaftVault, held: Any
+    ) -> None:
+        def log_in(api: Api, subject: str) -> Any:
+            now = int(time.time())
+            claims = {"sub": subject, "groups": ["CONTRACTORS"], "aud": "a", "iat": now, "exp": now + 600}
+            body = {"role": "r", "jwt": jwt.encode(claims, held["jwt_key"], "ES256")}
+            return api.request("POST", "auth/staff-jwt/login", body, token="")
+
+        for api in (vault, cluster):
+            assert not log_in(api, "former-employee").ok
+            token = log_in(api, "INTERN").json()["auth"]["client_token"]
+            assert sorted(api.read("auth/token/lookup-self", token=token)["identity_policies"]) == [
+                "contractor",
+                "intern",
+            ]
+            paths = {"paths": ["reviews/eu/other/a", "reviews/eu/sales/a"]}
+            granted = api.call("POST", "sys/capabilities-self", paths, token=token)["data"]
+            assert [granted[path] for path in paths["paths"]] == [["read"], ["deny"]]
+        first, second = (log_in(cluster, name).json()["auth"]["entity_id"] for name in ("new", "NEW"))
+        assert first != second, "an alias that was not imported is case-sensitive"
 
     def test_the_enrolled_authenticator_is_still_required_and_accepted(self, cluster: Api, held: Any) -> None:
         assert not _log_in(cluster, "totp").json()["auth"]["client_token"]

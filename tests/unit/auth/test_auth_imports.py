@@ -174,6 +174,22 @@ async def test_revoking_an_imported_parent_revokes_the_leases_of_its_child() -> 
     assert await rig.live() == set()
 
 
+async def test_revoking_a_parent_revokes_its_imported_child_in_another_namespace() -> None:
+    rig = LeaseRig()
+    node = await importing(rig.node)
+    child = "s.child." + (await node.ask("update", "sys/namespaces/team"))["id"]
+    with pytest.raises(InvalidArgument):
+        await import_token(node, child, "team", parent="s.parent")
+    await import_token(node, "s.parent")
+    await import_token(node, child, "team", parent="s.parent")
+    await rig.keep()
+    await node.ask("read", "auth/token/lookup-self", token=child, namespace="team")
+    await node.ask("update", "auth/token/revoke-self", token="s.parent")
+    await rig.keep()
+    with pytest.raises(Unauthenticated):
+        await node.ask("read", "auth/token/lookup-self", token=child, namespace="team")
+
+
 async def test_inferred_groups_renew_a_token_but_never_join_an_identity_group() -> None:
     node = await importing(CoreNode(methods=[GithubMethod()]), "github")
     config = {"organization": "acme", "organization_id": 7, "base_url": "http://127.0.0.1:1"}

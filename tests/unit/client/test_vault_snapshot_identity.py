@@ -62,6 +62,29 @@ def test_entities_that_cannot_be_carried_over_exactly_are_disabled() -> None:
     assert list(sent(steps, "tokens")) == ["s.ada"]
 
 
+@pytest.mark.parametrize(("second", "ignore_case"), [("bob", True), ("ADA", False)])
+def test_aliases_ignore_case_unless_two_differ_only_in_case(second: str, ignore_case: bool) -> None:
+    vault = vault_with({2: "ada", 3: "one", 1: [alias("1", "ada")]}, {2: "b", 3: "two", 1: [alias("2", second)]})
+    [step] = [step for step in translate(vault)[1] if step.batch_field == "entities"]
+    assert step.data["ignore_case"] is ignore_case
+
+
+@pytest.mark.parametrize(("path", "disabled"), [("identity/entity/name", False), ("secret/reviews", True)])
+def test_a_renamed_entity_is_disabled_if_a_policy_depends_on_entity_names(path: str, disabled: bool) -> None:
+    vault = vault_with({2: "ada", 3: "sales/ada"}, {2: "bob", 3: "bob"})
+    vault.put("sys/policy/p", {"Raw": 'path "%s/{{identity.entity.name}}" { capabilities = ["deny"] }' % path})  # noqa: UP031
+    assert [entity["disabled"] for entity in sent(translate(vault)[1], "entities").values()] == [disabled, False]
+
+
+@pytest.mark.parametrize(("name", "tokens"), [("sales", ["s.ada"]), ("/sales", [])])
+def test_logins_are_withheld_if_a_policy_names_a_renamed_group(name: str, tokens: list[str]) -> None:
+    vault = vault_with({2: "ada", 3: "ada"})
+    item = encode_message({1: "g", 2: encode_message({2: encode_message({1: "g", 2: name})})})
+    vault.put("logical/identity/packer/group/buckets/0", encode_message({2: [item]}))
+    vault.put("sys/policy/p", {"Raw": 'path "secret/{{identity.groups.ids.g.name}}" { capabilities = ["deny"] }'})
+    assert list(sent(translate(vault)[1], "tokens")) == tokens
+
+
 @pytest.mark.parametrize("rejected", ["identity/import/entities", "identity/import/mfa"])
 def test_logins_and_their_tokens_are_withheld_if_identity_data_is_rejected(rejected: str) -> None:
     vault = vault_with({2: "ada", 3: "ada"})
@@ -86,4 +109,4 @@ def test_a_child_in_another_namespace_cannot_outlive_its_parent() -> None:
     tokens = sent(translate(vault)[1], "tokens")
     assert list(tokens) == ["s.ada", "s.child.team01"]
     child = tokens["s.child.team01"]
-    assert (child["parent"], child["expire_time"], child["explicit_max_ttl"]) == ("", NOW + 600, 600)
+    assert (child["parent"], child["expire_time"], child["explicit_max_ttl"]) == ("s.ada", NOW + 600, 600)

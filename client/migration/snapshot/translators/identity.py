@@ -7,11 +7,13 @@ If even that fails, or a group or the MFA settings fail, the namespace's auth me
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
-from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import Records, decompress
 from holdfast.client.migration.snapshot.scope import Scope, Step
@@ -19,6 +21,11 @@ from holdfast.client.migration.snapshot.translators import mfa, oidc
 
 _STORE = "identity store"
 _NAME_BYTES_MAX = 256
+
+_OWN_ENTITY_PATH = "identity/entity/name/{{identity.entity.name}}"
+"""A rule in Vault's default policy, which follows a renamed entity."""
+
+_ENTITY_NAME_TEMPLATE = re.compile(r"\{\{\s*identity\.entity\.name\s*\}\}")
 
 _Items = Iterator[tuple[str, dict[str, Any]]]
 
@@ -49,13 +56,30 @@ def _translate_directory(scope: Scope) -> Iterator[Step]:
             groups_of[entity_id].append(group_id)
         for parent_id in group.strings(4):
             member_groups[parent_id].append(group_id)
-    yield from _require(scope, "group", "groups", _groups(scope, member_groups))
-    yield from _require(scope, "entity", "entities", _entities(scope, groups_of))
+    data, policies = {"ignore_case": _ignores_case(scope)}, _policy_texts(scope)
+    yield from _require(scope, "group", "groups", _groups(scope, member_groups, policies), data)
+    yield from _require(scope, "entity", "entities", _entities(scope, groups_of, policies), data)
 
 
-def _require(scope: Scope, kind: str, field: str, items: _Items) -> Iterator[Step]:
+def _ignores_case(scope: Scope) -> bool:
+    """Return whether Vault ignores letter case in aliases. It does unless it stores names that differ only in case."""
+    spellings: dict[tuple[str, str, str], str] = {}
+    for kind, prefix, name_field, alias_field in (
+        ("entity", "packer/buckets/", 3, 1),
+        ("group", "packer/group/buckets/", 2, 11),
+    ):
+        for _, message in _unpack(scope.records, prefix):
+            for accessor, name in (("", message.string(name_field)), *map(_alias_key, message.messages(alias_field))):
+                if (other := spellings.setdefault((kind, accessor, name.lower()), name)) != name:
+                    text = f"{other!r} and {name!r} differ only in letter case, so logins must match aliases exactly"
+                    scope.note(_STORE, "", text)
+                    return False
+    return True
+
+
+def _require(scope: Scope, kind: str, field: str, items: _Items, data: Mapping[str, Any]) -> Iterator[Step]:
     """Yield batches of entities or groups. Raises Unsupported if the cluster rejects one of them."""
-    for step in scope.batches(kind, f"import/{field}", field, items, concurrent=False, restriction=True):
+    for step in scope.batches(kind, f"import/{field}", field, items, data=data, concurrent=False, restriction=True):
         yield step
         if any(scope.report.has_failed(kind, name) for name in step.names):
             raise Unsupported(f"the cluster rejected one of the {field}, so logins and their tokens are withheld")
@@ -68,7 +92,17 @@ def _unpack(records: Records, prefix: str) -> Iterator[tuple[str, Message]]:
             yield item.string(1), item.message(2).message(2)
 
 
-def _groups(scope: Scope, member_groups: Mapping[str, list[str]]) -> _Items:
+def _policy_texts(scope: Scope) -> str:
+    """Return the stored ACL policies of the namespace as one text."""
+    records = scope.namespace.records.peek.under("sys/policy/")
+    texts = []
+    for name in records.names():
+        with suppress(*DECODING_ERRORS):  # such a policy denies every request
+            texts.append(records.json(name).get("Raw") or "")
+    return "\n".join(texts)
+
+
+def _groups(scope: Scope, member_groups: Mapping[str, list[str]], policies: str) -> _Items:
     names: set[str] = set()
     for group_id, group in _unpack(scope.records, "packer/group/buckets/"):
         group.reject_unknown(*range(1, 14))
@@ -83,14 +117,18 @@ def _groups(scope: Scope, member_groups: Mapping[str, list[str]]) -> _Items:
             "members": member_groups.get(group_id, []),
             **_times(scope, group, 7, 8),
         }
+        templates = f"identity.groups.names.{group.string(2)}.", f"identity.groups.ids.{group_id}.name"
+        if item["name"] != group.string(2) and any(template in policies for template in templates):
+            raise Unsupported(f"the group {group_id} must be renamed, but a policy uses its name: rename it in Vault")
         if 11 in group:
             group.message(11).reject_unknown(*range(1, 15))
             item["alias"] = _alias(scope, group.message(11))
         yield f"group/id/{group_id}", item
 
 
-def _entities(scope: Scope, groups_of: Mapping[str, list[str]]) -> _Items:
+def _entities(scope: Scope, groups_of: Mapping[str, list[str]], policies: str) -> _Items:
     records = scope.records
+    is_name_in_policy = _ENTITY_NAME_TEMPLATE.search(policies.replace(_OWN_ENTITY_PATH, "")) is not None
     local = {
         entity_id: message.messages(1)
         for entity_id, message in _unpack(records, "packer/local-aliases/buckets/")
@@ -107,14 +145,17 @@ def _entities(scope: Scope, groups_of: Mapping[str, list[str]]) -> _Items:
     names: set[str] = set()
     for entity_id, entity, aliases in read_entities():
         _check_namespace(scope, entity.string(12))
+        name = _usable_name(scope, "entity", entity_id, entity.string(3), names)
         problem = _find_problem(entity, aliases, shared)
+        if not problem and is_name_in_policy and name != entity.string(3):
+            problem = "it was renamed, and policies build paths from entity names: check them, then enable it"
         if problem:
             scope.withhold("disabled entity", f"entity/id/{entity_id}", f"it is imported as disabled: {problem}")
         # The first owner of a shared alias gets it, so that a login with that name is rejected.
         own = [alias for alias in aliases if owners.pop(_alias_key(alias), None)]
         item = {
             "id": entity_id,
-            "name": _usable_name(scope, "entity", entity_id, entity.string(3), names),
+            "name": name,
             "metadata": entity.string_map(4),
             "policies": _policies(scope, "entity", entity_id, entity.strings(8)),
             "disabled": entity.flag(11) or bool(problem),

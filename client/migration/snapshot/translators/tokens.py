@@ -129,7 +129,7 @@ class _Tokens:
             item = self._convert(token.record, self._records.json(token.record))
             assert item is not None
             if token.parent not in self._valid:
-                self._detach(token, item)
+                self._limit_to_parent(token, item)
             yield token.name, item
 
     def _effective_expiration(self, token: _Summary) -> float | None:
@@ -147,12 +147,11 @@ class _Tokens:
             return min(expires, self._imported.get(parent, _NEVER))
         return None
 
-    def _detach(self, token: _Summary, item: dict[str, Any]) -> None:
-        """Turn a token whose parent is in another namespace into an orphan, since the cluster cannot link the two."""
-        text = "its parent is in another namespace, so it becomes an orphan that expires no later than the parent"
-        self._scope.note(_TOKEN, token.name, text)
-        item["parent"] = ""
+    def _limit_to_parent(self, token: _Summary, item: dict[str, Any]) -> None:
+        """Make a token expire with its parent in another namespace, which the cluster does not check per request."""
         if (deadline := self._imported[token.parent]) != _NEVER:
+            text = "its parent is in another namespace, so it cannot be renewed past the parent's current expiration"
+            self._scope.note(_TOKEN, token.name, text)
             item["expire_time"] = min(token.expires, deadline)
             item["explicit_max_ttl"] = _tightest(item["explicit_max_ttl"], deadline - item["creation_time"])
 
