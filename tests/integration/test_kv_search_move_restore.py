@@ -88,6 +88,17 @@ def test_restore_previews_and_prunes_only_with_the_flag(holdfast: Holdfast) -> N
     assert holdfast("kv get -field=v secret/app/db") == "old"
 
 
+def test_a_snapshot_file_is_uploaded_for_a_restore_in_a_namespace(holdfast: Holdfast, tmp_path: Path) -> None:
+    holdfast("namespace create tenant")
+    holdfast("secrets enable -namespace=tenant -path=apps kv")
+    holdfast("kv put -namespace=tenant apps/db v=saved")
+    holdfast(f"operator raft snapshot save {tmp_path}/saved.hfsnap")
+    at = now()
+    holdfast("secrets disable -namespace=tenant apps")
+    holdfast(f"kv restore -namespace=tenant -snapshot={tmp_path}/saved.hfsnap apps/", at)
+    assert holdfast("kv get -namespace=tenant -field=v apps/db") == "saved"
+
+
 def test_a_disabled_mount_is_restored_from_each_kind_of_snapshot_after_key_rotations(
     running: Running, holdfast: Holdfast, follower: str, target: Path, tmp_path: Path
 ) -> None:

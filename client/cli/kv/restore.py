@@ -85,9 +85,10 @@ def restore(app: App, /, path: str, at: str, snapshot: str, mount: str, **flags:
     parameters: dict[str, Any] = {"path": full_path(mount, path), "at": moment, "snapshot": snapshot}
     parameters |= {name: True for name in ("keep_newer", "recover_destroyed") if flags[name]}
     report = _Report()
-    with app.client() as client:
-        if snapshot not in ("auto", "none") and Path(snapshot).is_file():
+    if snapshot not in ("auto", "none") and Path(snapshot).is_file():
+        with app.client(namespace="") as client:  # only the root namespace accepts an upload
             parameters["snapshot"] = client.snapshots.load(snapshot)
+    with app.client() as client:
         report.collect(client, {**parameters, "preview": True})
         if not (report.results or report.enables_mount):
             raise NotFound(f"no secrets were found below {parameters['path']}.")
