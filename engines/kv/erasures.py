@@ -1,6 +1,7 @@
 """A bounded log of the values that were destroyed or purged, so that a restore from a snapshot does not revive them.
 
 retained/erased/<hash>   a `_Bucket`: the latest erasures of the paths whose hash begins with this byte
+restored-to              below a disabled mount's `retained_prefix`: the mounts that its values were restored into
 
 A secret's metadata cannot hold this: it forgets a destroyed version when that is pruned, and goes with a purge. The
 folder `retained` also outlives the mount. The buckets keep concurrent purges from conflicting. An answer is never a
@@ -15,12 +16,14 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.mounts.scope import RETAINED
+from holdfast.core.mounts.scope import RETAINED, Scope, retained_prefix
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.records import decoded, find, save
 
 ENTRIES_MAX = 32
 """The number of paths in one bucket. The 256 buckets remember about 8,000 paths."""
+
+_RESTORED_TO = "restored-to"
 
 
 class _Erasure(msgspec.Struct, frozen=True, array_like=True):
@@ -36,6 +39,13 @@ class _Bucket(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     erasures: dict[str, _Erasure] = {}
     forgotten: datetime | None = None
+
+
+class _Successors(msgspec.Struct, frozen=True, kw_only=True):
+    """prefixes: the storage prefixes of the mounts that values of a disabled mount were restored into."""
+
+    format: int = 1
+    prefixes: tuple[str, ...] = ()
 
 
 async def record_erasure(view: StorageView, path: str, written: datetime, now: datetime) -> None:
@@ -75,6 +85,32 @@ async def may_be_erased(
         if erasure is not None and (erasure.time >= existed if written is None else erasure.written >= written):
             return True
     return False
+
+
+async def is_erased_since(view: StorageView, path: str, at: datetime) -> bool:
+    """Return whether the log still has an erasure of this very path at or after a time."""
+    key, name = _locate(path)
+    erasure = (await find(view, key, _Bucket) or _Bucket()).erasures.get(name)
+    return erasure is not None and erasure.time >= at
+
+
+async def record_successor(view_of: Callable[[str], StorageView], scope: Scope, disabled: str, successor: str) -> None:
+    """Record that a disabled mount's values were restored into another mount. Mounts are given by storage prefix."""
+    view = view_of(retained_prefix(scope, disabled))
+    known = (await find(view, _RESTORED_TO, _Successors) or _Successors()).prefixes
+    if successor not in known:
+        save(view, _RESTORED_TO, _Successors(prefixes=(*known, successor)))
+
+
+async def find_logs(view_of: Callable[[str], StorageView], scope: Scope, disabled: str) -> list[StorageView]:
+    """Return the places of the logs of a disabled mount, and of all mounts that its values were restored into."""
+    prefixes, views = [disabled], []
+    for prefix in prefixes:  # grows
+        retained = view_of(retained_prefix(scope, prefix))  # garbage collection moves the log of a disabled mount here
+        views += [view_of(prefix), retained]
+        successors = await find(retained, _RESTORED_TO, _Successors) or _Successors()
+        prefixes += [successor for successor in successors.prefixes if successor not in prefixes]
+    return views
 
 
 def _locate(path: str) -> tuple[str, str]:

@@ -33,6 +33,11 @@ def changed_since(secret: Secret, at: datetime) -> bool:
     return max(secret.updated, secret.changed or secret.updated) > at
 
 
+def arrived_since(secret: Secret, at: datetime) -> bool:
+    """Return whether a secret was moved or copied to its path after a time."""
+    return isinstance(secret.arrived, datetime) and secret.arrived > at
+
+
 def _newest_written(secret: Secret, at: datetime) -> int | None:
     pending = secret.stages.get(PENDING, NO_VALUE)
     written = [number for number, version in secret.versions.items() if version.created <= at]

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.mounts.scope import retained_prefix
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, StorageView
 from holdfast.core.plugin.delegation import Delegate
 from holdfast.core.plugin.times import rfc3339
@@ -19,8 +18,8 @@ from holdfast.engines.kv.bulk import (
     settings_parameters,
 )
 from holdfast.engines.kv.contents import Content
-from holdfast.engines.kv.erasures import may_be_erased
-from holdfast.engines.kv.history import NO_VALUE, inexact_parts, version_at
+from holdfast.engines.kv.erasures import find_logs, is_erased_since, may_be_erased, record_successor
+from holdfast.engines.kv.history import NO_VALUE, arrived_since, inexact_parts, version_at
 from holdfast.engines.kv.records import read_content, read_settings
 from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.restore_sources import Source, Sources
@@ -32,6 +31,10 @@ from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError
 HISTORY = "history"
 
 _REASON = "restore_reason"
+
+_FROM_ANOTHER_PATH = (
+    "the secret was moved or copied here after that time: this is the value that it had at its old path"
+)
 
 
 @dataclass(frozen=True, repr=False)
@@ -71,6 +74,15 @@ def _cannot_restore(reason: str, message: str) -> FailedPrecondition:
     return FailedPrecondition(message, details={_REASON: reason})
 
 
+def _may_be_replaced_unlogged(value: _Value) -> bool:
+    """Return whether a newer secret can have replaced a snapshot's value without an entry in the log of erasures.
+
+    Older releases keep no log, and overwriting a KV version 1 secret is not logged.
+    """
+    assert value.source is not None
+    return value.number != NO_VALUE and (value.source.snapshot.feature_level < FeatureLevel.V0_3 or not value.secret.id)
+
+
 class SecretRestore:
     """The restore of one secret. name: its path in the mount. ctx: that of the restore request."""
 
@@ -104,15 +116,22 @@ class SecretRestore:
     async def _find_value(self, today: Secret | None) -> _Value | None:
         """Return the secret's value at the requested time, or None if it had none."""
         number = None if today is None else version_at(today, self._at)
-        if number == NO_VALUE or (today is not None and number is None and await self._is_newer(today)):
+        arrived = today is not None and arrived_since(today, self._at)
+        if arrived and await is_erased_since(self._mount.view, self._name, self._at):
+            number = None  # today's history is that of another path, and this path may have held another secret
+        if number == NO_VALUE:
             return None
         if today is not None and number is not None:
             if not today.versions[number].destroyed:
-                return _Value(today, number)
+                return _Value(today, number, doubt=_FROM_ANOTHER_PATH if arrived else "")
             self._check_recovers_destroyed()
         candidates = [
             value for source in await self._sources.all() if (value := await self._in_snapshot(source, today, number))
         ]
+        if today is not None and number is None and await self._is_newer(today):
+            candidates = [value for value in candidates if _may_be_replaced_unlogged(value)]
+            if not candidates:
+                return None
         if not candidates:
             raise _cannot_restore("HISTORY_GONE", self._explain_missing_history(today, number))
         value = min(candidates, key=lambda candidate: bool(candidate.doubt))  # an exact one, or else the earlier one
@@ -125,7 +144,7 @@ class SecretRestore:
         return value
 
     async def _is_newer(self, today: Secret) -> bool:
-        """Return whether it is certain that no secret existed at this path at the requested time."""
+        """Return whether today's records show that no secret existed at this path at the requested time."""
         if not today.id or today.created <= self._at or datetime.fromisoformat(self._mount.entry.created) > self._at:
             return False
         return not await may_be_erased([self._mount.view], self._name, existed=self._at, written=None)
@@ -134,6 +153,9 @@ class SecretRestore:
         """Return what a snapshot knows of the value, or None. wanted: its version number, if that is known."""
         with reading_snapshot():
             secret = await source.mount.secret(self._name)
+            arrived = secret is not None and arrived_since(secret, self._at)
+            if arrived and await is_erased_since(source.mount.view, self._name, self._at):
+                return None
         taken = source.snapshot.created
         if secret is None or secret.gone(taken):
             return None
@@ -148,7 +170,7 @@ class SecretRestore:
             return None
         following = today.versions.get(number + 1) if today is not None and is_same else None
         if wanted is not None or taken >= self._at or (following is not None and following.created > self._at):
-            return _Value(secret, number, source)
+            return _Value(secret, number, source, _FROM_ANOTHER_PATH if arrived else "")
         note = f"this is the value of {rfc3339(taken)}, when the snapshot was taken: a later change would be missing"
         return _Value(secret, number, source, note)
 
@@ -158,10 +180,11 @@ class SecretRestore:
         snapshot, earlier = value.source.snapshot, value.source.mount.entry
         if snapshot.feature_level < FeatureLevel.V0_3:  # older releases do not record erasures
             return True
+        if snapshot.is_foreign:  # this cluster lacks the logs of the other cluster's local and filtered mounts
+            return True
         views = [self._mount.view]
-        if earlier.uuid != self._mount.entry.uuid:  # garbage collection moves the log of a disabled mount
-            prefix = earlier.records(self._ctx.scope)
-            views += map(self._delegate.view, (prefix, retained_prefix(self._ctx.scope, prefix)))
+        if earlier.uuid != self._mount.entry.uuid:
+            views += await find_logs(self._delegate.view, self._ctx.scope, earlier.records(self._ctx.scope))
         elif today is None:
             return True
         written = value.secret.versions[value.number].created
@@ -182,6 +205,8 @@ class SecretRestore:
             cause = 'no secret exists at this path (the path of a folder ends in "/")'
         elif not today.id:
             cause = "the secret was written after that time, and KV version 1 keeps no history"
+        elif arrived_since(today, self._at):
+            cause = "the secret was moved or copied here after that time, and another may have existed at this path"
         elif today.created > self._at:
             cause = "the secret was created after that time, but another may have existed at this path"
         else:
@@ -213,6 +238,7 @@ class SecretRestore:
             return {"action": "unchanged", **facts}
         await self._check_cas(today)
         notes = await self._write(today, value, content)
+        await self._link_mounts(value)
         written = await self._today()
         assert written is not None, "it was just written"
         earlier = [] if today is None else today.stored_versions()
@@ -292,6 +318,13 @@ class SecretRestore:
         if value.secret.id not in ("", today.id):
             notes.append("the value is from an earlier secret at this path, whose settings are not restored")
         return notes
+
+    async def _link_mounts(self, value: _Value) -> None:
+        """Make later restores from the same disabled mount respect what is destroyed in this one."""
+        scope, entry = self._ctx.scope, self._mount.entry
+        earlier = entry if value.source is None else value.source.mount.entry
+        if earlier.uuid != entry.uuid and earlier.local == entry.local:  # a local write must stay in this cluster
+            await record_successor(self._delegate.view, scope, earlier.records(scope), entry.records(scope))
 
     async def _recreate_restrictions(self, earlier: Secret, view: StorageView) -> list[str]:
         """Give a recreated secret its resource policy. Return notes on what it lacks."""

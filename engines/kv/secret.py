@@ -70,6 +70,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     key_id: the name by which an AWS client selected `key`. It is only displayed, so older releases may drop it.
     guarded: whether the secret has a resource policy (`resource_policy.py`).
     replicas: the clusters that AWS clients requested replication to.
+    arrived: when a move or copy put the secret at its path. Only a restore reads it, so older releases may drop it.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
     """
 
@@ -92,6 +93,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     key_id: str | msgspec.UnsetType = msgspec.UNSET
     guarded: bool = False
     replicas: tuple[str, ...] = ()
+    arrived: datetime | msgspec.UnsetType = msgspec.UNSET
     deleted: datetime | None = None
     purged: datetime | None = None
     format: int = _FORMAT

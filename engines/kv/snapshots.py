@@ -26,6 +26,11 @@ class Snapshot(Protocol):
         """The cluster's feature level at that time."""
         ...
 
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another cluster with the same keys took the snapshot, such as this cluster's primary."""
+        ...
+
     async def mounts(self, scope: Scope) -> MountTable | None:
         """Return a namespace's mount table, or None if the namespace did not exist."""
         ...

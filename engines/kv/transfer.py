@@ -285,7 +285,16 @@ class _Transfer:
         )
 
     async def _is_copied(self, source: str, secret: Secret, destination: str, transferred: Secret) -> bool:
-        """Return whether the destination holds an unchanged copy of the secret, as after an interrupted copy."""
+        """Return whether the destination holds an unchanged copy of the secret, as after an interrupted copy.
+
+        Return False if the caller may neither create nor describe the destination, so that it learns nothing about it.
+        """
+        ctx, route = self._ctx, self._destination.route
+        if not (
+            await ctx.allows(Operation.CREATE, "/" + route("data", destination))
+            or await ctx.allows(Operation.READ, "/" + route("metadata", destination))
+        ):
+            return False
         existing = await self._destination.secret(destination)
         if existing is None or existing.deleted is not None:
             return False
@@ -303,7 +312,7 @@ class _Transfer:
         if not self._destination.versioned:
             new.put(f"meta/{destination}", await _required(old, f"meta/{source}"))
             return transferred
-        transferred = replace(transferred, id=self._ctx.random_bytes(SECRET_ID_BYTES).hex())
+        transferred = replace(transferred, id=self._ctx.random_bytes(SECRET_ID_BYTES).hex(), arrived=self._ctx.now)
         try:
             new.put(f"meta/{destination}", transferred.encode())
             if secret.guarded:

@@ -70,7 +70,8 @@ class LoadedFile:
 class OpenSnapshot:
     """Implements `engines.kv.snapshots.Snapshot`. keyring: the snapshot's own, which `close` closes."""
 
-    def __init__(self, file: LoadedFile, keyring: Keyring, runtime: Runtime) -> None:
+    def __init__(self, file: LoadedFile, keyring: Keyring, runtime: Runtime, *, is_foreign: bool) -> None:
+        self.is_foreign = is_foreign
         self.created = datetime.fromisoformat(file.head.metadata.created)
         self.feature_level = level_of(file.head.seal)
         self._barrier = Barrier(keyring, runtime.random_bytes)
@@ -117,7 +118,8 @@ class LoadedSnapshots:
         if isinstance(file := task.result(), HoldfastError):
             self._loads.pop(name, None)  # the next request tries again
             raise FailedPrecondition(f"the snapshot cannot be loaded: {file.message}")
-        return OpenSnapshot(file, self._open_keyring(file.head), self._runtime)
+        is_foreign = file.head.metadata.cluster_id != self._seal.status().cluster_id
+        return OpenSnapshot(file, self._open_keyring(file.head), self._runtime, is_foreign=is_foreign)
 
     async def step(self) -> float:
         """Drop the snapshots that are no longer in use. This is a LeaderLoop step."""

@@ -112,7 +112,7 @@ class KvRig:
         """Return a time after all requests so far and before the next."""
         return datetime.fromtimestamp(self.node.time + 0.5, UTC).isoformat()
 
-    def snapshot(self, level: FeatureLevel = NEWEST_LEVEL, *, without: bytes = b"") -> str:
+    def snapshot(self, level: FeatureLevel = NEWEST_LEVEL, *, without: bytes = b"", is_foreign: bool = False) -> str:
         """Save a scheduled snapshot, and return its name. without: the key of a record to leave out."""
         self.node.time += 1
         created = datetime.fromtimestamp(self.node.time, UTC)
@@ -124,6 +124,6 @@ class KvRig:
         keys, name = self.node.barrier.keyring.export_data_keys(), f"snapshot-{len(self.snapshots.saved) + 1}"
         self.snapshots.saved[name] = (
             created,
-            lambda: OpenSnapshot(loaded, Keyring.from_data_keys(keys), self.node.runtime),
+            lambda: OpenSnapshot(loaded, Keyring.from_data_keys(keys), self.node.runtime, is_foreign=is_foreign),
         )
         return name

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.core_node import settled
@@ -266,13 +267,78 @@ async def test_destroyed_and_purged_values_need_a_root_token_and_the_flag() -> N
     assert {await rig.value(f"secret/{name}") for name in names} == {"old"}
 
 
-@pytest.mark.parametrize("cause", ["older release", "full log"])
+async def test_a_value_that_was_restored_and_then_destroyed_stays_destroyed() -> None:
+    rig = await KvRig().start()
+    for name in ("leaked", "other"):
+        await rig.put(f"secret/{name}", "1")
+    at, first = rig.now(), rig.snapshot()
+    await rig.ask("delete", "sys/mounts/secret")
+    await restore(rig, "secret/", at, snapshot=first)
+    later, second = rig.now(), rig.snapshot()
+    await rig.ask("delete", "sys/mounts/secret")
+    await restore(rig, "secret/", later, snapshot=second)
+    await rig.write("secret/destroy/leaked", {"versions": [1]})
+    await rig.ask("delete", "sys/mounts/secret")
+    await settled(rig.node.housekeeper())
+    assert await outcomes(rig, "secret/", at, snapshot=first) == {"leaked": "DESTROYED", "other": "write"}
+
+
+async def test_the_history_of_a_moved_secret_is_not_taken_for_that_of_its_new_path() -> None:
+    rig = await KvRig().start()
+    for name in ("production", "staging"):
+        await rig.put(f"secret/{name}", name)
+    at = rig.now()
+    rig.snapshot()
+    await rig.put("secret/staging", "promoted")
+    await rig.ask("delete", "secret/metadata/production")
+    await rig.write("sys/kv/copy", {"source": "secret/staging", "destination": "secret/copy"})
+    await rig.write("sys/kv/move", {"source": "secret/staging", "destination": "secret/production"})
+    after_move = rig.now()
+    rig.snapshot()
+    assert "at its old path" in (await restore(rig, "secret/copy", at))["secret/copy"]["notes"][0]
+    assert await outcomes(rig, "secret/production", at, snapshot="none") == {"production": "HISTORY_GONE"}
+    assert await outcomes(rig, "secret/production", at) == {"production": "DESTROYED"}
+    await restore(rig, "secret/production", at, recover_destroyed=True)
+    assert await rig.value("secret/production") == "production"
+    await restore(rig, "secret/production", after_move)
+    assert await rig.value("secret/production") == "promoted"
+
+
+async def test_a_secret_that_an_older_release_replaced_is_not_taken_for_a_new_one() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "old")
+    at = rig.now()
+    rig.snapshot(min(FeatureLevel))
+    with mock.patch("holdfast.engines.kv.records.record_erasure"):  # older releases keep no log
+        await rig.ask("delete", "secret/metadata/a")
+    for name in ("a", "added"):
+        await rig.put(f"secret/{name}", "new")
+    assert await outcomes(rig, "secret/", at) == {"a": "DESTROYED", "added": "delete"}
+    await restore(rig, "secret/", at, recover_destroyed=True)
+    assert await rig.value("secret/a") == "old"
+
+
+async def test_a_secret_that_was_overwritten_before_versioning_was_enabled_comes_from_a_snapshot() -> None:
+    rig = await KvRig().start()
+    await rig.write("plain/a", {"v": "old"})
+    at = rig.now()
+    rig.snapshot()
+    await rig.write("plain/a", {"v": "newer"})
+    await rig.write("sys/mounts/plain/tune", {"options": {"version": "2"}})
+    await rig.put("plain/a", "newest")
+    await restore(rig, "plain/a", at)
+    assert await rig.value("plain/a") == "old"
+
+
+@pytest.mark.parametrize("cause", ["older release", "full log", "another cluster"])
 async def test_a_value_counts_as_destroyed_if_the_log_cannot_tell(cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
     rig = await KvRig().start()
     await rig.write("secret/config", {"max_versions": 1})
     await rig.put("secret/a", "1")
     at = rig.now()
-    rig.snapshot(min(FeatureLevel) if cause == "older release" else FeatureLevel.V0_3)
+    rig.snapshot(
+        min(FeatureLevel) if cause == "older release" else FeatureLevel.V0_3, is_foreign=cause == "another cluster"
+    )
     if cause == "full log":
         monkeypatch.setattr(erasures, "ENTRIES_MAX", 0)
         await rig.write("secret/destroy/a", {"versions": [1]})

@@ -228,6 +228,17 @@ async def test_a_folder_reports_failures_and_resumes(verb: str) -> None:
     assert len(await rig.names("secret")) == (0 if verb == "move" else 6)
 
 
+async def test_a_copy_does_not_reveal_an_identical_secret_at_a_denied_path() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    await move(rig, "secret/a", "other/closed/a", "copy")
+    outsider = await rig.token(rule("secret/*"), rule("other/data/open/*"))
+    with pytest.raises(PermissionDenied):
+        await move(rig, "secret/a", "other/closed/a", "copy", token=outsider)
+    creator = await rig.token(rule("secret/*"), rule("other/data/*", '"create"'))
+    assert (await move(rig, "secret/a", "other/closed/a", "copy", token=creator))["status"] == "unchanged"
+
+
 async def test_a_write_during_a_move_is_not_lost() -> None:
     rig = await KvRig().start()
     await rig.put("secret/a", "1")
