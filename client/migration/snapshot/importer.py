@@ -10,6 +10,7 @@ from typing import IO, TYPE_CHECKING
 
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.client.migration.snapshot.barrier import Barrier
+from holdfast.client.migration.snapshot.errors import SnapshotError
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
@@ -68,13 +69,16 @@ def run_import(
 ) -> Report:
     """Send the snapshot to a cluster whose import has begun, and mark the import as complete."""
     total = plan.imported.total()
-    report = run_translators(
-        barrier,
-        partial(_send, client),
-        now=datetime.now(UTC),
-        concurrency=concurrency,
-        progress=lambda done: progress(f"Imported {done:,} of {total:,} objects"),
-    )
+    try:
+        report = run_translators(
+            barrier,
+            partial(_send, client),
+            now=datetime.now(UTC),
+            concurrency=concurrency,
+            progress=lambda done: progress(f"Imported {done:,} of {total:,} objects"),
+        )
+    except SnapshotError as error:  # the exit code of a local error would claim that nothing was changed
+        raise FailedPrecondition(error.message) from error
     finish_import(client, report)
     return report
 

@@ -1,19 +1,22 @@
 """The frame of the snapshot import: batches, rejections, accounting, OpenBao's layout, and unusual KV records."""
 
 from collections.abc import Iterator
+from unittest import mock
 
 import pytest
-from support.generated_snapshots import translate
+from support.generated_snapshots import open_generated, translate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, encode_message
+from holdfast.client.cli import errors as cli_errors
 from holdfast.client.cli.migrate.snapshot_output import exit_code
+from holdfast.client.migration.snapshot import importer
 from holdfast.client.migration.snapshot.errors import SnapshotError, Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.report import Report
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators import kv
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import HoldfastError, InvalidArgument, Unavailable
 
 
 def findings(report: Report) -> dict[str, str]:
@@ -54,6 +57,15 @@ def test_a_rejected_fallback_stops_the_import() -> None:
 
     with pytest.raises(InvalidArgument):
         translate(SnapshotWriter(), reject_bad, stages=[stage])
+
+
+def test_an_import_that_the_cluster_stops_does_not_exit_as_if_nothing_was_changed() -> None:
+    vault, client = GeneratedVault(), mock.Mock()
+    vault.put("core/audit", {"entries": [{"path": "file/", "type": "file", "uuid": "a"}]})
+    client.logical.write.side_effect = InvalidArgument("the directory does not exist")
+    with open_generated(vault) as barrier, pytest.raises(HoldfastError, match="import is incomplete") as raised:
+        importer.run_import(client, barrier, importer.plan_import(barrier), concurrency=1)
+    assert cli_errors.exit_code(raised.value) == 2
 
 
 def test_an_unavailable_cluster_stops_the_import_instead_of_losing_objects() -> None:
