@@ -122,6 +122,9 @@ def reading_continuously(url: str, token: str) -> Iterator[list[int]]:
 def fill(vault: RaftVault, database: Postgres, folder: Path) -> None:
     vault.write("sys/mounts/secret", type="kv", options={"version": "2"})
     eventually(lambda: vault.request("POST", "secret/data/app", {"data": {"value": "first"}}).ok, "KV is ready")
+    vault.write("secret/data/numbers", data={"ratio": 1.0, "id": 2**63 + 1})  # Vault returns these as doubles
+    vault.write("secret/config", max_versions=20)
+    vault.write("secret/metadata/app", max_versions=5)  # Vault applies the mount's 20, so the import stores that
     vault.write("sys/mounts/database", type="database")
     vault.write("database/config/shop", **database.config)
     vault.write("database/roles/app", db_name="shop", creation_statements=CREATION, default_ttl="1h")
@@ -159,6 +162,8 @@ def assert_verify_finds_later_changes(
     vault.write("identity/entity/name/ann", disabled=True)
     vault.write("identity/group/name/ops", policies=["app"])
     vault.write("transit/keys/app/rotate")
+    vault.write("secret/config", cas_required=True)
+    vault.write("database/roles/app", max_ttl="1h")
     vault.write("auth/approle/role/app/secret-id")
     vault.write("sys/leases/renew", lease_id=lease_id, increment="30m")
     vault.write("auth/token/revoke", token=spare_token)
@@ -172,6 +177,8 @@ def assert_verify_finds_later_changes(
         ("entity", "differs in disabled"),
         ("group", "differs in policies"),
         ("transit key", "differs in latest_version"),
+        ("kv configuration", "differs in cas_required"),
+        ("database role", "differs in max_ttl"),
         ("secret ID", "only in Vault"),
         ("lease", "differs in expire_time"),
         ("policy", "differs in policy"),

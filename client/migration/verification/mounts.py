@@ -9,6 +9,11 @@ from typing import NamedTuple
 
 from holdfast.client.migration.verification.comparison import Comparison, digest, select
 from holdfast.client.migration.verification.stores import Data, Store
+from holdfast.common import json_codec
+from holdfast.proto.errors import FailedPrecondition
+
+VERSIONS_MAX = 1000
+"""The most versions that Holdfast retains of one secret."""
 
 
 class Collection(NamedTuple):
@@ -24,7 +29,10 @@ class Collection(NamedTuple):
     read_path: str = ""
 
 
-_LOGIN = ("token_policies", "token_ttl", "token_max_ttl", "token_num_uses")
+_LOGIN = ("token_policies", "token_ttl", "token_max_ttl", "token_explicit_max_ttl", "token_period", "token_num_uses")
+_PKI_ROLE = ("allowed_domains", "allow_any_name", "allow_subdomains", "allow_bare_domains", "ttl", "max_ttl")
+_SSH_ROLE = ("key_type", "default_user", "allowed_users", "allowed_domains")
+_DATABASE_ROLE = ("db_name", "creation_statements", "revocation_statements", "default_ttl", "max_ttl")
 _ROLES, _LOGIN_ROLES = Collection("role", "roles/"), Collection("role", "role/", _LOGIN)
 _MAPPINGS = (Collection("group", "groups/", ("policies",)), Collection("user", "users/", ("policies",)))
 _KEY = ("type", "latest_version", "min_decryption_version", "min_encryption_version", "exportable", "deletion_allowed")
@@ -32,16 +40,16 @@ _KEY = ("type", "latest_version", "min_decryption_version", "min_encryption_vers
 _COLLECTIONS: Mapping[str, Sequence[Collection]] = {
     "transit": [Collection("key", "keys/", _KEY)],
     "pki": [
-        _ROLES,
+        Collection("role", "roles/", _PKI_ROLE),
         Collection("issuer", "issuers/"),
         Collection("certificate", "certs/"),
         Collection("revocation", "certs/revoked/"),
     ],
-    "ssh": [_ROLES],
+    "ssh": [Collection("role", "roles/", _SSH_ROLE)],
     "totp": [Collection("key", "keys/")],
     "database": [
-        _ROLES,
-        Collection("connection", "config/"),
+        Collection("role", "roles/", _DATABASE_ROLE),
+        Collection("connection", "config/", ("plugin_name", "allowed_roles")),
         Collection("static role", "static-roles/", ("username", "password"), "static-creds/"),
     ],
     "ldap": [
@@ -74,8 +82,7 @@ def compare_mount(comparison: Comparison, namespace: str, path: str, entry: Data
             accessors = comparison.list_both("secret ID", prefix := f"{base}role/{role}/secret-id/")
             comparison.compare("secret ID", prefix, accessors, partial(_describe_secret_id, f"{base}role/{role}"))
     elif entry["type"] == "kv" and (entry.get("options") or {}).get("version", "2") == "2":
-        names = comparison.walk_both("secret", f"{base}metadata/")
-        comparison.compare("secret", base, names, partial(_describe_versioned_secret, base))
+        _compare_versioned_mount(comparison, base)
     elif entry["type"] == "kv":
         comparison.compare("secret", base, comparison.walk_both("secret", base), partial(_describe_secret, base))
     elif not is_auth:
@@ -97,7 +104,11 @@ def compare_collection(comparison: Comparison, kind: str, base: str, collection:
             return None
         if not collection.fields:
             return {}
-        return select(store.read(base + (collection.read_path or collection.list_path) + name), *collection.fields)
+        try:
+            data = store.read(base + (collection.read_path or collection.list_path) + name)
+        except FailedPrecondition:  # a static role that was never rotated, for which Vault returns an empty password
+            data = store.read(list_path + name)
+        return select(data, *collection.fields)
 
     comparison.compare(kind, list_path, comparison.walk_both(kind, list_path), describe)
 
@@ -105,6 +116,25 @@ def compare_collection(comparison: Comparison, kind: str, base: str, collection:
 def _describe_secret(base: str, store: Store, name: str) -> Data | None:
     data = store.read(base + name)
     return None if data is None else {"data": digest(data)}
+
+
+def _compare_versioned_mount(comparison: Comparison, base: str) -> None:
+    """Compare a KV version 2 mount. Vault's max_versions is compared as the import stores it: as Vault applies it."""
+    mount_limit = (comparison.source.read(f"{base}config") or {}).get("max_versions") or 0
+
+    def adjust_limit(store: Store, properties: Data | None) -> Data | None:
+        if store is comparison.source and properties and properties["max_versions"]:
+            return {**properties, "max_versions": min(max(properties["max_versions"], mount_limit), VERSIONS_MAX)}
+        return properties
+
+    def describe_config(store: Store, name: str) -> Data | None:
+        return adjust_limit(store, select(store.read(base + name), "max_versions", "cas_required"))
+
+    def describe_secret(store: Store, name: str) -> Data | None:
+        return adjust_limit(store, _describe_versioned_secret(base, store, name))
+
+    comparison.compare("kv configuration", base, ["config"], describe_config)
+    comparison.compare("secret", base, comparison.walk_both("secret", f"{base}metadata/"), describe_secret)
 
 
 def _describe_versioned_secret(base: str, store: Store, name: str) -> Data | None:
@@ -115,8 +145,13 @@ def _describe_versioned_secret(base: str, store: Store, name: str) -> Data | Non
     for number, version in (metadata.get("versions") or {}).items():
         stored = None if version["destroyed"] else store.read(f"{base}data/{name}", version=int(number))
         data = None if stored is None else stored.get("data")
-        properties[f"version {number}"] = version["destroyed"], None if data is None else digest(data)
+        properties[f"version {number}"] = version["destroyed"], None if data is None else digest(_round_numbers(data))
     return properties
+
+
+def _round_numbers(data: Data) -> object:
+    """Convert each number to a double, as Vault does when it returns a KV version 2 secret."""
+    return json_codec.loads(json_codec.dumps(data), parse_int=float)
 
 
 def _describe_secret_id(role_path: str, store: Store, accessor: str) -> Data | None:

@@ -1,0 +1,63 @@
+"""`holdfast migrate verify` where Vault and Holdfast describe the same data in different ways."""
+
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from holdfast.client.migration.verification.comparison import Comparison
+from holdfast.client.migration.verification.mounts import compare_mount
+from holdfast.proto.errors import FailedPrecondition
+
+
+class Responses:
+    """A store with a fixed response or error for each path."""
+
+    def __init__(self, responses: Mapping[str, Any]) -> None:
+        self._responses = responses
+
+    def read(self, path: str, **_parameters: object) -> Any:
+        if isinstance(response := self._responses.get(path), Exception):
+            raise response
+        return response
+
+    look_up = read
+
+    def list_keys(self, path: str) -> list[str]:
+        return [name.removeprefix(path) for name in self._responses if name.startswith(path)]
+
+
+def find_problems(mount_type: str, vault: Mapping[str, Any], cluster: Mapping[str, Any]) -> list[str]:
+    with ThreadPoolExecutor(1) as pool:
+        comparison = Comparison(Responses(vault), Responses(cluster), pool, lambda _: None)
+        compare_mount(comparison, "", "m/", {"type": mount_type})
+    return [difference.problem for difference in comparison.result.differences]
+
+
+def kv_mount(value: object = "", limit: int = 0) -> dict[str, Any]:
+    return {
+        "m/config": {"max_versions": 20},
+        "m/metadata/app": {"max_versions": limit, "versions": {"1": {"destroyed": False}}},
+        "m/data/app": {"data": {"value": value}},
+    }
+
+
+@pytest.mark.parametrize(
+    ("returned", "stored", "is_same"), [(1, 1.0, True), (2.0**63, 2**63 + 1, True), (1, 2, False), (1, "1", False)]
+)
+def test_kv_numbers_are_compared_as_vault_rounds_them(returned: object, stored: object, is_same: bool) -> None:
+    assert find_problems("kv", kv_mount(returned), kv_mount(stored)) == ([] if is_same else ["differs in version 1"])
+
+
+@pytest.mark.parametrize(("own", "applied"), [(5, 20), (30, 30), (5000, 1000)])
+def test_max_versions_must_be_the_limit_that_vault_applies(own: int, applied: int) -> None:
+    assert find_problems("kv", kv_mount(limit=own), kv_mount(limit=applied)) == []
+    assert find_problems("kv", kv_mount(limit=own), kv_mount(limit=5)) == ["differs in max_versions"]
+
+
+@pytest.mark.parametrize(("password", "problems"), [("", []), ("rotated", ["differs in password"])])
+def test_a_static_role_without_a_password_differs_only_if_vault_has_one(password: str, problems: list[str]) -> None:
+    role = {"m/static-role/bob": {"username": "bob"}}
+    vault = role | {"m/static-cred/bob": {"username": "bob", "password": password}}
+    assert find_problems("ldap", vault, role | {"m/static-cred/bob": FailedPrecondition("not rotated")}) == problems
