@@ -40,6 +40,14 @@ def imports_mount(steps: list[Step]) -> bool:
     return any("kv" in step.path.split("/") for step in steps)
 
 
+def test_a_tuned_approle_lockout_is_reported_as_left_out() -> None:
+    config = {"user_lockout_config": {"lockout_threshold": 2}}
+    entry = {"path": "apps/", "type": "approle", "uuid": "a", "accessor": "a_1", "config": config}
+    report, steps = translate(vault_with({"core/auth": {"entries": [entry]}}))
+    assert [(item.kind, item.name) for item in report.select(Severity.LEFT_OUT)] == [("auth setting", "auth/apps/")]
+    assert "sys/import/mount/auth/apps" in [step.path for step in steps]
+
+
 def test_a_mount_with_an_unknown_setting_is_withheld() -> None:
     assert imports_mount(translate(vault_with({}, config={"force_no_cache": True}))[1])
     report, steps = translate(vault_with({}, config={"allowed_clients": ["a"]}))

@@ -107,7 +107,8 @@ def _to_tuning(scope: Scope, mount: Mount, stored: Mapping[str, Any]) -> dict[st
         tuning["user_lockout_config"] = fields.convert(to_seconds, "lockout_duration", "lockout_counter_reset").finish()
     elif is_set(lockout) and not lockout.get("disable_lockout"):
         advice = "user lockout is not imported, because this method has no guessable passwords: use a rate limit quota"
-        scope.note("mount", mount.api_path, advice)
+        # Vault enforces it for AppRole. The kind is not "mount", because the mount itself is imported.
+        (scope.leave_out if mount.type == "approle" else scope.note)("auth setting", mount.api_path, advice)
     return tuning
 
 
