@@ -106,6 +106,7 @@ class Listing:
     prefix: precedes a key in reports and for `-exclude`.
     removable: `-prune` may delete the objects. False if that would also delete their contents or key material.
     table: `path` is read instead of listed, and its fields are the keys.
+    guards: returns the name prefixes of the source's grants that would get the object with a key from the target.
     """
 
     kind: str
@@ -114,6 +115,7 @@ class Listing:
     prefix: str
     removable: bool = True
     table: bool = False
+    guards: Callable[[str], Sequence[str]] | None = None
 
 
 @dataclass(frozen=True)

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
-from holdfast.client.migration.model import Document, Inventory, Item, Source
+from holdfast.client.migration.model import Document, Inventory, Item, LeftOut, Source
 from holdfast.client.migration.target import Outcome, Target
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unavailable
 
@@ -69,17 +70,20 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     """
     inventory = source.inventory()
     copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.refused]
-    copied += _documents(target, inventory)
+    granted = list(_granted_extras(target, inventory))
+    copied += _documents(target, inventory, granted)
     doing = "copied" if write else "compared"
     copied += _secrets(source, lambda _: target, inventory.items, concurrency, partial(progress, doing))
-    extras = [*_extra_objects(target, inventory), *_extra_secrets(target, inventory)]
+    extras = [entry for entry, _ in granted]
+    extras += [*_extra_objects(target, inventory), *_extra_secrets(target, inventory)]
     if not write or not any(entry.outcome in _WRITTEN for entry in (*copied, *extras)):
         return Report(inventory, copied, dry_run=not write, extras=extras)
     settled = {(entry.kind, entry.name) for entry in (*copied, *extras) if not entry.good}
     before = {entry.name for entry in copied if entry.outcome is Outcome.SAME}
     exactly, as_before = target.comparing(), target.comparing(trust_times=True)
     latest = source.inventory()
-    again = [*_documents(exactly, latest)]
+    granted = list(_granted_extras(exactly, latest))
+    again = [*(entry for entry, _ in granted), *_documents(exactly, latest, granted)]
     again += _secrets(
         source,
         lambda item: as_before if item.source in before else exactly,
@@ -92,9 +96,13 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     return Report(inventory, copied, differing, extras=extras)
 
 
-def _documents(target: Target, inventory: Inventory) -> Iterator[Entry]:
-    """Copy the documents, with the grants last. Withhold each grant whose restrictions are not all in the target."""
+def _documents(target: Target, inventory: Inventory, granted: Sequence[tuple[Entry, Sequence[str]]]) -> Iterator[Entry]:
+    """Copy the documents, with the grants last. Withhold each grant whose restrictions are not all in the target.
+
+    granted: the result of `_granted_extras`.
+    """
     missing = dict(inventory.unknown_restrictions)
+    missing |= {f"the target's own {entry.kind} {entry.name}": guards for entry, guards in granted if not entry.good}
     for document in sorted(inventory.documents, key=lambda document: document.grant):
         causes = [name for name, guards in missing.items() if document.grant and _is_guarded(document, guards)]
         copy = partial(_withhold, target, document, causes) if causes else partial(target.document, document)
@@ -118,6 +126,26 @@ def _withhold(target: Target, document: Document, causes: Sequence[str]) -> tupl
     return Outcome.WITHHELD, note
 
 
+def _granted_extras(target: Target, inventory: Inventory) -> Iterator[tuple[Entry, Sequence[str]]]:
+    """Name or prune the policies that only the target has and that source grants name. Yield each with its guards.
+
+    Such a name grants nothing in the source, so this runs before the grants are written.
+    """
+    for listing in inventory.listings:
+        if listing.guards is None:
+            continue
+        with suppress(PermissionDenied):  # `_extra_objects` reports it
+            for key in target.extra_keys(listing):
+                name = f"{listing.prefix}{key}"
+                if not (guards := listing.guards(key)):
+                    continue
+                if inventory.excludes(name):
+                    reason = f"only the target has this excluded {listing.kind}, and copied users or roles now get it"
+                    inventory.left_out.append(LeftOut(name, reason))
+                else:
+                    yield _attempt(listing.kind, name, partial(target.remove, f"{listing.path}/{key}")), guards
+
+
 def _extra_objects(target: Target, inventory: Inventory) -> Iterator[Entry]:
     """Name or prune the objects that only the target has, users and roles before the restrictions on them."""
     for listing in inventory.listings:
@@ -128,7 +156,7 @@ def _extra_objects(target: Target, inventory: Inventory) -> Iterator[Entry]:
             continue
         for key in keys:
             name = f"{listing.prefix}{key}"
-            if inventory.excludes(name.rstrip("/")):
+            if inventory.excludes(name.rstrip("/")) or (listing.guards and listing.guards(key)):
                 continue
             if listing.kind == "mount" and target.is_empty_kv_mount(name):
                 continue  # such as the `secret/` of a new cluster

@@ -76,10 +76,13 @@ class Target:
         """Copy a configuration object, such as a policy, mount or role. Return the outcome and a note."""
         if document.mount:
             serving = self._find_mount(document.mount)
+            if serving and document.guards:
+                return self._compare_mount(document, serving)
             if serving and (document.kind == "mount" or serving != document.mount):
                 return Outcome.SAME, ""
         if document.unsupported:
-            if not self.has(document):
+            stored = self._read_document(document)
+            if stored is None or _is_initial(document, stored):
                 raise FailedPrecondition(document.unsupported)
             return Outcome.SAME, "created manually in the target, and not compared"
         if missing := [id_ for id_ in document.references if id_ not in self._ids]:
@@ -93,7 +96,7 @@ class Target:
         other = _differences(document, stored, document.data)
         if not other:
             return Outcome.SAME, ""
-        if document.initial is not None and not _differences(document, stored, document.initial):
+        if _is_initial(document, stored):
             return Outcome.COPIED, self._write_document(document, stored)
         if not self._overwrite:
             return Outcome.DIFFERS, f"the target has a different {', '.join(other)}"
@@ -149,6 +152,26 @@ class Target:
             return Outcome.COPIED, ""
         place = mount.rstrip("/"), path.removeprefix(mount)
         return self._copy_versioned(*place, secret) if self._mounts[mount] else self._copy_unversioned(path, secret)
+
+    def _compare_mount(self, document: Document, serving: str) -> tuple[Outcome, str]:
+        """Compare a KV mount with the target's mount at `serving`, and replace that mount if it differs and is empty.
+
+        Another KV version has other API paths, so a policy's rule for one secret would miss while `*` still matches.
+        """
+        if serving != document.mount:
+            return Outcome.DIFFERS, f"the target's mount {serving} contains its path"
+        other = _differences(document, self._read_document(document) or {}, document.data)
+        if self._mounts[serving] != (document.data["options"]["version"] == "2"):
+            other.append("KV version")
+        if not other:
+            return Outcome.SAME, ""
+        if not self.is_empty_kv_mount(serving):
+            return Outcome.DIFFERS, f"the target has a different {', '.join(other)}: move or disable the target's mount"
+        del self._mounts[serving]
+        if self._write:
+            self._client.logical.delete(document.path)
+        self._write_document(document, None)
+        return Outcome.COPIED, f"replaces the target's empty mount, which has a different {', '.join(other)}"
 
     def _find_mount(self, path: str) -> str:
         """Return the mount that serves a path, or "" if the token sees none."""
@@ -396,6 +419,11 @@ def _is_past(moment: datetime | None, now: datetime) -> bool:
 def _differences(document: Document, stored: Mapping[str, Any], wanted: Mapping[str, Any]) -> list[str]:
     """Return the compared fields whose stored value is not the wanted value."""
     return [name for name in document.compared if not _is_equivalent(stored.get(name), wanted.get(name))]
+
+
+def _is_initial(document: Document, stored: Mapping[str, Any]) -> bool:
+    """Return whether an object that always exists is still as it is in a new cluster."""
+    return document.initial is not None and not _differences(document, stored, document.initial)
 
 
 def _alike_by_times(found: KvVersion, version: Version) -> bool:

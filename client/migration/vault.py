@@ -6,7 +6,7 @@ The source is only read. On both sides, paths are prefixed with their namespace.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
@@ -148,9 +148,12 @@ class VaultSource:
             "description": facts.get("description") or "",
             "options": {"version": "2" if mount.versioned else "1"},
             "config": vault_engines.mount_config(facts),
+            "local": bool(facts.get("local")),
         }
         whole = f"{namespace}{name}/"
-        yield Document("mount", mount.path, f"{namespace}sys/mounts/{name}", mount_data, mount=whole)
+        document = Document("mount", mount.path, f"{namespace}sys/mounts/{name}", mount_data, mount=whole)
+        # A whole store comes with policies, which are written for the source's mount.
+        yield document if self._selection.partial else replace(document, compared=("local",), guards=(namespace,))
         if mount.versioned and self._selection.covers(mount.path):
             try:
                 config = self._api.read(f"{mount.path}config")

@@ -9,12 +9,13 @@ from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import Any
 
-from holdfast.client.migration import vault_auth
+from holdfast.client.migration import vault_auth, vault_settings
 from holdfast.client.migration.json_api import UnsupportedOperation
 from holdfast.client.migration.model import Document, Inventory, Listing
-from holdfast.client.migration.references import find_ids
+from holdfast.client.migration.references import contains_id, find_ids, has_id_template
 from holdfast.client.migration.vault_api import VaultApi
 from holdfast.client.migration.vault_identity import IdentityReader
 from holdfast.client.migration.vault_objects import read_collection, to_document
@@ -39,6 +40,12 @@ def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None
         mounts |= vault_auth.read(api, namespace, inventory)
     identities = IdentityReader(api, mounts, inventory)
     identities.read(namespaces)
+    inventory.documents[:] = [  # the roles of `pki` and `ssh` can have templates
+        replace(document, references=find_ids(repr(document.data), identities.ids))
+        if document.kind == "role"
+        else document
+        for document in inventory.documents
+    ]
     for namespace in namespaces:
         with inventory.record_refusal(f"{namespace}sys/policies/acl", guards=(namespace,)):
             _add_policies(api, namespace, identities.ids, inventory)
@@ -48,6 +55,7 @@ def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None
         _add_audit_devices(api, inventory)
     with inventory.record_refusal("sys/quotas", guards=("",)):
         _add_quotas(api, inventory)
+    vault_settings.read(api, inventory)
     inventory.leave_out(
         "auth/token/", "tokens, leases, cubbyholes and wrapped responses cannot be read: clients must log in again"
     )
@@ -58,11 +66,17 @@ def _add_policies(api: VaultApi, namespace: str, ids: Container[str], inventory:
     names = api.names(base)
     holders = [document for document in inventory.documents if document.name.startswith(namespace)]
     holders = [document for document in holders if any(document.data.get(field) for field in _POLICY_FIELDS)]
+    named_by_id = _find_named_by_id(namespace, inventory)
     for name in names:
         if name == "root":
             continue
         text = api.read(f"{base}/{name}").get("policy", "")
         default = name == "default"
+        # The secrets keep their old paths, so a rule that denies or limits access to them would no longer match.
+        unsupported = (
+            f"its paths are built from identity IDs, which change, and {named_by_id} is stored under an old ID:"
+            " move such secrets to the new IDs, then write the policy in the target"
+        )
         inventory.documents.append(
             Document(
                 "policy",
@@ -73,14 +87,24 @@ def _add_policies(api: VaultApi, namespace: str, ids: Container[str], inventory:
                 initial={"policy": DEFAULT_TEXT} if default else None,
                 references=find_ids(text, ids),
                 guards=(namespace,) if default else _guarded_by(name, namespace, holders),
+                unsupported=unsupported if named_by_id and has_id_template(text) else "",
             )
         )
-        if any("identity.entity.id" in line and "identity/entity/id/" not in line for line in text.splitlines()):
+        if has_id_template(text):
             inventory.leave_out(
                 f"{namespace}{name}",
-                "the policy's paths contain entity IDs, which change: move the secrets to the new IDs",
+                "the policy's paths contain identity IDs, which change: move the secrets to the new IDs",
             )
-    inventory.listings.append(Listing("policy", base, frozenset({*names, "root", "default"}), namespace))
+    guards = partial(_guarded_by, namespace=namespace, holders=holders)
+    inventory.listings.append(Listing("policy", base, frozenset({*names, "root", "default"}), namespace, guards=guards))
+
+
+def _find_named_by_id(namespace: str, inventory: Inventory) -> str:
+    """Return a secret, key or role of a namespace whose name contains an ID that the target replaces, or ""."""
+    ids = {document.source_id for document in inventory.documents}
+    names = [item.source for item in inventory.items]
+    names += [document.name for document in inventory.documents if document.kind in ("key", "role")]
+    return next((name for name in names if name.startswith(namespace) and contains_id(name, ids)), "")
 
 
 def _guarded_by(policy: str, namespace: str, holders: Sequence[Document]) -> list[str]:

@@ -8,9 +8,7 @@ from typing import Any
 
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.vault_api import VaultApi
-from holdfast.client.migration.vault_objects import as_grants, read_collection, to_document
-
-_SYSTEM_TTL_S = 768 * 3600
+from holdfast.client.migration.vault_objects import as_grants, read_collection, to_document, tuning_parameters
 
 _JWT_KEY_SOURCES = ("jwks_url", "jwt_validation_pubkeys", "oidc_discovery_url")
 
@@ -72,8 +70,8 @@ def _mount(mount: AuthMount, path: str, method: Mapping[str, Any]) -> Document:
         "auth method",
         mount.path,
         path,
-        {"type": mount.type, "description": method.get("description") or ""},
-        () if mount.type == "token" else ("type",),
+        {"type": mount.type, "description": method.get("description") or "", "local": bool(method.get("local"))},
+        () if mount.type == "token" else ("type", "local"),
         source_id=method["accessor"],
         id_field="accessor",
         guards=(mount.path,),
@@ -106,15 +104,10 @@ def _tuning(api: VaultApi, mount: AuthMount, path: str, inventory: Inventory) ->
 
 
 def _tuning_parameters(response: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a tuning response to the parameters that set it."""
-    max_ttl = response.get("max_lease_ttl") or _SYSTEM_TTL_S
+    """Convert an auth method's tuning response to the parameters that set it."""
     return {
-        "default_lease_ttl": min(response.get("default_lease_ttl") or _SYSTEM_TTL_S, max_ttl),
-        "max_lease_ttl": max_ttl,
+        **tuning_parameters(response),
         "token_type": response.get("token_type") or "default-service",
-        "listing_visibility": response.get("listing_visibility") or "hidden",
-        "audit_non_hmac_request_keys": response.get("audit_non_hmac_request_keys") or [],
-        "audit_non_hmac_response_keys": response.get("audit_non_hmac_response_keys") or [],
         "user_lockout_config": {
             name: response.get(f"user_{name}") or value for name, value in _DEFAULT_LOCKOUT.items()
         },

@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.client.migration import vault_transit
 from holdfast.client.migration.model import Document, Inventory
 from holdfast.client.migration.vault_api import VaultApi
-from holdfast.client.migration.vault_objects import as_grants, read_collection
+from holdfast.client.migration.vault_objects import as_grants, read_collection, tuning_parameters
 
 _WITH_ROLES = {
     "pki": "CA keys cannot be read: import or generate an issuer. Certificates, revocations and the URL, CRL and ACME"
@@ -33,12 +33,29 @@ def read(api: VaultApi, namespace: str, path: str, mount: Mapping[str, Any], inv
     if type_ != "transit" and type_ not in _WITH_ROLES:
         inventory.leave_out(place, f"the engine {type_} is not copied: configure it again in the target")
         return
-    data = {"type": type_, "description": mount.get("description") or "", "config": mount_config(mount)}
+    data = {"type": type_, "description": mount.get("description") or "", "local": bool(mount.get("local"))}
     mount_path = f"{namespace}sys/mounts/{path.rstrip('/')}"
-    inventory.documents.append(Document("mount", place, mount_path, data, ("type",), guards=(place,)))
+    inventory.documents.append(Document("mount", place, mount_path, data, ("type", "local"), guards=(place,)))
+    with inventory.record_refusal(f"{mount_path}/tune", guards=(place,)):
+        inventory.documents.append(_tuning(api, place, f"{mount_path}/tune"))
     if type_ == "transit":
         vault_transit.read(api, place, inventory)
         return
     with inventory.record_refusal(place):
         inventory.documents += as_grants(read_collection(api, "role", f"{place}roles", inventory))
     inventory.leave_out(place, _WITH_ROLES[type_].format(place))
+
+
+def _tuning(api: VaultApi, mount: str, path: str) -> Document:
+    """Return an engine's effective tuning, which includes the TTL limits in the Vault server's configuration."""
+    data = tuning_parameters(api.read(path))
+    return Document(
+        "mount tuning",
+        f"{mount}tune",
+        path,
+        data,
+        tuple(data),
+        select=lambda response, _wanted: tuning_parameters(response),
+        initial=tuning_parameters({}),
+        guards=(mount,),
+    )

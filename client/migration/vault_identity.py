@@ -31,6 +31,8 @@ class IdentityReader:
         """The source IDs and accessors of the objects that are copied."""
         self._logins: dict[str, list[str]] = {}
         """For each entity ID, the auth mounts at which the entity has an alias."""
+        self._case_sensitive: set[str] = set()
+        """The auth mounts with an alias that a login in another letter case may not match in the target."""
 
     def read(self, namespaces: Sequence[str]) -> None:
         """Read each kind of object in all namespaces before the next kind, because references can cross namespaces."""
@@ -38,6 +40,12 @@ class IdentityReader:
             for namespace in namespaces:
                 with self._inventory.record_refusal(f"{namespace}identity", guards=(namespace,)):
                     read_kind(namespace)
+        for mount in sorted(self._case_sensitive):
+            self._inventory.leave_out(
+                f"{mount}aliases",
+                "Vault ignores letter case in aliases, but the target compares group names and claims such as sub"
+                " exactly: check their spelling, or a login misses the restrictions of its entity or group",
+            )
         for namespace in namespaces:
             with self._inventory.record_refusal(f"{namespace}identity/oidc"):
                 self._oidc(namespace)
@@ -98,6 +106,8 @@ class IdentityReader:
                     name, "the alias's auth method is not copied: create the alias before its user can log in again"
                 )
                 continue
+            if owner.kind == "group" or mount.type in ("jwt", "oidc", "cert", "aws"):
+                self._case_sensitive.add(mount.path)
             data = {"name": alias["name"], "mount_accessor": accessor, "canonical_id": owner.source_id}
             if owner.kind == "entity":
                 data["custom_metadata"] = alias.get("custom_metadata") or {}

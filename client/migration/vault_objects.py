@@ -9,6 +9,8 @@ from typing import Any
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.vault_api import VaultApi
 
+_SYSTEM_TTL_S = 768 * 3600
+
 _DEPRECATED = frozenset({"policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs", "explicit_max_ttl"})
 """Fields that Vault also returns with the prefix `token_`."""
 
@@ -38,3 +40,15 @@ def read_collection(
 def as_grants(documents: list[Document]) -> list[Document]:
     """Return the documents marked as giving access."""
     return [replace(document, grant=True) for document in documents]
+
+
+def tuning_parameters(response: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a tuning response to the parameters that every mount accepts. An empty response yields the defaults."""
+    max_ttl = response.get("max_lease_ttl") or _SYSTEM_TTL_S
+    return {
+        "default_lease_ttl": min(response.get("default_lease_ttl") or _SYSTEM_TTL_S, max_ttl),
+        "max_lease_ttl": max_ttl,
+        "listing_visibility": response.get("listing_visibility") or "hidden",
+        "audit_non_hmac_request_keys": response.get("audit_non_hmac_request_keys") or [],
+        "audit_non_hmac_response_keys": response.get("audit_non_hmac_response_keys") or [],
+    }

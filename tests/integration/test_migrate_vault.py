@@ -284,6 +284,72 @@ def test_logins_are_withheld_until_their_restrictions_are_copied(moving: Holdfas
     moving("read auth/staff/users/amy")
 
 
+def test_a_rule_never_grants_more_in_the_target(running: Running, moving: Holdfast, empty_vault: VaultServer) -> None:
+    vault = empty_vault
+    vault.client.delete("sys/mounts/secret")
+    put(vault, "sys/mounts/secret", type="kv", local=True)  # version 1; a new cluster has version 2 at this path
+    put(vault, "sys/mounts/ssh", type="ssh", local=True, config={"max_lease_ttl": "1h"})
+    put(vault, "sys/auth/userpass", type="userpass", local=True)
+    accessor = vault.client.read("sys/auth/userpass")["data"]["accessor"]
+    own_name = "{{identity.entity.aliases.%s.name}}"
+    role = {"key_type": "ca", "allow_user_certificates": True, "allowed_users_template": True}
+    put(vault, "ssh/roles/own", allowed_users=own_name % accessor, **role)
+    entity = put(vault, "identity/entity", name="amy")["id"]
+    hidden = ("secret/hidden", f"secret/identity/{entity}/review")
+    for path in ("secret/open", *hidden):
+        put(vault, path, a="b")
+    merge = 'path "identity/entity/merge" { capabilities = ["update"] denied_parameters = { "to_entity_id" = ["%s"] } }'
+    policies = {
+        "most": rule("secret/*") + "".join(rule(path, "deny") for path in hidden) + merge % entity,
+        "templated": rule("secret/*") + rule("secret/identity/{{identity.entity.id}}/review", "deny"),
+    }
+    for name, text in policies.items():
+        put(vault, f"sys/policies/acl/{name}", policy=text)
+    for name in (*policies, "deleted"):
+        put(vault, f"auth/userpass/users/{name}", password="first password", token_policies=name)
+    put(vault, "sys/config/cors", allowed_origins=["https://example.org"], allowed_headers=["X-Team"])
+    put(vault, "sys/config/auditing/request-headers/X-Team", hmac=True)
+    put(vault, "sys/config/ui/headers/X-Frame-Options", values=["DENY"])
+    moving("policy write deleted -", stdin=rule("*"))
+
+    def run(flags: str, code: int) -> Any:
+        ended = moving.run(f"-format=json migrate vault {flags}", **vault.environment)
+        assert ended.code == code, ended
+        return ended.json
+
+    planned, report = run("-dry-run", 2), run("", 2)
+    withheld = {f"auth/userpass/users/{name}": "withheld" for name in ("templated", "deleted")}
+    assert outcomes(planned) == outcomes(report) == {"templated": "failed", "deleted": "extra", **withheld}
+    assert "sys/config/ui/headers/X-Frame-Options".lower() in {item["name"].lower() for item in report["left_out"]}
+    token = moving("token create -field=token -policy=most")
+    assert moving("kv get -field=a secret/open", HOLDFAST_TOKEN=token) == "b"
+    for path in hidden:
+        assert "denied" in moving(f"kv get {path}", HOLDFAST_TOKEN=token, code=2)
+    with running.client() as client:
+        read = {path: client.logical.read(path).data for path in ("sys/mounts", "sys/auth", "sys/config/cors")}
+        assert [read["sys/mounts"][path]["local"] for path in ("secret/", "ssh/")] == [True, True]
+        assert read["sys/auth"]["userpass/"]["local"]
+        assert read["sys/mounts"]["ssh/"]["config"]["max_lease_ttl"] == 3600
+        assert read["sys/config/cors"]["allowed_origins"] == ["https://example.org"]
+        assert client.logical.read("sys/config/auditing/request-headers").data["headers"] == {"x-team": {"hmac": True}}
+        new_accessor = read["sys/auth"]["userpass/"]["accessor"]
+        assert client.logical.read("ssh/roles/own").data["allowed_users"] == own_name % new_accessor
+        assert merge % client.logical.read("identity/entity/name/amy").data["id"] in moving("policy read most")
+
+        moving("policy write templated -", stdin=policies["most"])
+        assert outcomes(run("-prune", 0)) == {"deleted": "removed"}
+        moving("read auth/userpass/users/deleted")
+
+        client.logical.delete("sys/config/cors")
+        client.logical.delete("sys/config/auditing/request-headers/x-team")
+    moving("secrets disable secret")
+    moving("secrets enable -path=secret -version=2 kv")
+    moving("kv put secret/own a=b")
+    assert (
+        outcomes(run("-dry-run", 2)).items() >= {"secret/": "differs", "auth/userpass/users/most": "withheld"}.items()
+    )
+
+
 def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vault: VaultServer) -> None:
     vault = empty_vault
     put(vault, "sys/auth/userpass", type="userpass")
