@@ -182,6 +182,12 @@ def test_a_login_in_a_namespace_enrolls_in_mfa_and_a_policy_asks_for_another_cod
     expect(page.get_by_role("link", name="cubbyhole/")).to_be_visible()
     expect(page.get_by_role("link", name="guarded/")).to_be_hidden()
 
+    page.go_back()
+    ui.click("Reveal all")
+    expect(page.get_by_label("Code for phone")).to_be_visible()
+    page.go_forward()
+    expect(page.get_by_label("Code for phone")).to_be_hidden()
+
 
 def test_a_read_that_needs_approval_continues_once_it_is_approved(ui: Ui, api: Api) -> None:
     api.write("secret/data/approved/db", {"data": {"pin": "9753"}})

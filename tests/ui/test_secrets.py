@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 import pytest
-from playwright.sync_api import Locator, expect
+from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
 
 AWKWARD = (
@@ -307,6 +307,42 @@ def test_kv_version_1(ui: Ui, api: Api) -> None:
     ui.fill("Type app to confirm", "app")
     ui.click("Delete")
     ui.expect_text("No secrets here yet")
+
+
+def test_a_save_does_not_continue_in_another_namespace(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/neighbor")
+    api.write("sys/mounts/old/kv", {"type": "kv", "options": {"version": "1"}}, namespace="neighbor")
+    api.write("old/kv/twin", {"owner": "root"})
+    api.write("old/kv/twin", {"owner": "neighbor"}, namespace="neighbor")
+    page = ui.open("/secrets/old/kv/twin?view=edit")
+    ui.fill("Value of owner", "edited in root")
+
+    def switch_namespace(route: Route) -> None:
+        page.once("dialog", lambda dialog: dialog.accept())
+        ui.click("Namespace: root")
+        page.get_by_role("option", name="neighbor").click()
+        route.continue_()
+
+    # KV version 1 has no check-and-set, so a save reads the secret before it writes.
+    page.route("**/v1/old/kv/twin", switch_namespace, times=1)
+    with page.expect_request_finished(lambda request: request.url.endswith("/v1/old/kv/twin")):
+        ui.click("Save")
+    ui.click("old/kv/")
+    table(ui, "Secrets and folders").get_by_role("link", name="twin").click()
+    ui.click("Reveal all")
+    expect(table(ui, "Keys and values").get_by_role("row", name="owner")).to_contain_text("neighbor")
+    assert "POST old/kv/twin" not in ui.requests
+
+
+def test_editing_custom_metadata_keeps_a_concurrent_change(ui: Ui, api: Api) -> None:
+    put(api, "tagged", key="value")
+    api.write("apps/metadata/tagged", {"custom_metadata": {"owner": "a", "tier": "1"}})
+    ui.open("/secrets/apps/tagged?view=settings")
+    ui.fill("Value of owner", "b")
+    api.write("apps/metadata/tagged", {"custom_metadata": {"owner": "a", "tier": "2", "region": "eu"}})
+    ui.click("Save settings")
+    ui.expect_text("Saved the settings")
+    assert api.read("apps/metadata/tagged")["custom_metadata"] == {"owner": "b", "tier": "2", "region": "eu"}
 
 
 def test_a_policy_for_one_path_is_enough(ui: Ui, api: Api) -> None:

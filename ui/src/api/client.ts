@@ -143,19 +143,29 @@ function missingMfaMethod(error: unknown): string | undefined {
 export const needsChallenge = (error: unknown): boolean =>
   error instanceof ApprovalRequired || Boolean(missingMfaMethod(error));
 
-/** Send a request and return the whole response body; `{}` if there is none. Throws ApiError. */
-export async function request<T = Envelope<JsonObject>>(
-  method: string,
-  path: string,
-  options: Options = {},
-): Promise<T> {
+/**
+ * Send a request and return the whole response body; `{}` if there is none. Throws ApiError.
+ * It also throws if the user selects another namespace meanwhile, so that an action with several requests stops.
+ */
+export function request<T = Envelope<JsonObject>>(method: string, path: string, options: Options = {}): Promise<T> {
+  const namespace = options.namespace ?? currentNamespace();
+  return requestWithApproval<T>(method, path, { ...options, namespace }).finally(() => {
+    if (options.namespace === undefined && namespace !== currentNamespace()) {
+      const message = `You switched namespaces during a request to ${path}. Switch back to check the result.`;
+      throw new ApiError(409, message, path);
+    }
+  });
+}
+
+async function requestWithApproval<T>(method: string, path: string, options: Options): Promise<T> {
   const body = await requestWithMfa<T & Partial<Envelope<unknown>>>(method, path, options);
   const wrapInfo = body.wrap_info;
   if (!wrapInfo || options.headers?.["X-Vault-Wrap-TTL"] || path.startsWith("sys/wrapping/")) return body;
   // A wrapping token that was not asked for means that a control group holds the request.
   const refusal = new ApprovalRequired(path, wrapInfo);
   if (options.signal) throw refusal;
-  const unwrap = () => requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token } });
+  const unwrap = () =>
+    requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token }, namespace: options.namespace });
   return askUser({ kind: "approval", wrapInfo }, path, unwrap, refusal);
 }
 

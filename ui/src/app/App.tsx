@@ -108,7 +108,7 @@ function Workspace() {
           </Page>
         )
       )}
-      <ChallengeDialog />
+      <ChallengeDialog key={namespace} />
     </Shell>
   );
 }

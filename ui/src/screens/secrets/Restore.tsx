@@ -2,7 +2,7 @@
 import { CircleCheck } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Envelope, request } from "../../api/client";
-import { Link, setQuery, useLocation } from "../../app/router";
+import { currentNamespace, Link, setQuery, useLocation } from "../../app/router";
 import { Alert, Badge, Card, Checkbox, Empty, Form, Page, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
 
@@ -46,6 +46,7 @@ const NOTHING: Outcome = { results: [], warnings: [], enablesMount: false };
 
 /** Send a restore request page by page, and yield the accumulated outcome after each page. */
 async function* restore(body: object, outcome: Outcome): AsyncGenerator<Outcome> {
+  const namespace = currentNamespace();
   let after = "";
   do {
     const { data, warnings } = await request<Envelope<ResponsePage>>("POST", "sys/kv/restore", {
@@ -59,6 +60,7 @@ async function* restore(body: object, outcome: Outcome): AsyncGenerator<Outcome>
     yield outcome;
     after = data.next;
     if (data.loading) await new Promise((resolve) => setTimeout(resolve, LOADING_PAUSE_MS));
+    if (namespace !== currentNamespace()) throw new Error("You switched namespaces.");
   } while (after);
 }
 

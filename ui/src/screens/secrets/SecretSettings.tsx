@@ -3,8 +3,8 @@ import { api } from "../../api/client";
 import { href, navigate } from "../../app/router";
 import { Alert, Button, Card, ConfirmDialog, Form, TextField, toast } from "../../components";
 import { titleOf } from "./crumbs";
-import { dataOf, isEqual, rowsOf } from "./draft";
-import { announceChange, apiPath, fullPath, type Item, type Metadata, parentOf, urlOf } from "./kv";
+import { dataOf, isEqual, merge, rowsOf } from "./draft";
+import { announceChange, apiPath, fullPath, type Item, type Metadata, parentOf, readMetadata, urlOf } from "./kv";
 import { changedFields, RetentionFields } from "./Retention";
 import { Rows } from "./Rows";
 import type { Can } from "./Secret";
@@ -20,10 +20,9 @@ export function SecretSettings({ secret, metadata, can }: { secret: Item; metada
 
   const save = async () => {
     const custom = dataOf(rows);
-    await api.write(path, {
-      ...changedFields(stored, settings),
-      custom_metadata: isEqual(custom, tags) ? undefined : custom,
-    });
+    // The API replaces all custom metadata, so apply the edits to the current entries and not to those on the screen.
+    const merged = isEqual(custom, tags) ? undefined : merge(tags, custom, (await readMetadata(secret)).tags, []);
+    await api.write(path, { ...changedFields(stored, settings), custom_metadata: merged });
     toast("Saved the settings");
     announceChange();
   };
