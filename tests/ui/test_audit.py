@@ -81,10 +81,10 @@ def test_text_stays_text_on_the_screen_and_in_the_export(ui: Ui) -> None:
     assert [row["path"] for row in rows] == [f"'{FORMULA}", "ledger/data/db"]
 
 
-@pytest.mark.usefixtures("leaked")
-def test_a_node_that_cannot_be_searched_is_named(ui: Ui, running: Running) -> None:
+def test_a_node_that_cannot_be_searched_is_named(ui: Ui, running: Running, leaked: str) -> None:
     leader = running.cluster.wait_serving()
-    follower = next(node for node in running.cluster.nodes if node is not leader)
+    # Api sends to the first node, which therefore has the token's reads in its log and must stay unsealed.
+    follower = next(node for node in running.cluster.nodes[1:] if node is not leader)
     with running.client(follower.api_address) as client:
         client.sys.seal()
     try:
@@ -94,6 +94,12 @@ def test_a_node_that_cannot_be_searched_is_named(ui: Ui, running: Running) -> No
         with page.expect_download() as download:
             ui.click("Export CSV")
         assert download.value.suggested_filename == "audit-incomplete.csv"
+        ui.open("/audit/token", node=leader)
+        ui.fill("Token", leaked)
+        ui.click("Investigate")
+        with page.expect_download() as download:
+            ui.click("Export CSV")
+        assert download.value.suggested_filename == "token-reads-incomplete.csv"
     finally:
         running.unseal(follower)
 

@@ -23,6 +23,9 @@ const GAPS_SHOWN = 8;
 
 export const hasNoDevice = ({ gaps }: Coverage): boolean => gaps.some(({ reason }) => reason === "no_file_device");
 
+/** Return whether a search missed entries. The time before auditing was enabled has none. */
+export const hasGaps = ({ gaps }: Coverage): boolean => gaps.some(({ reason }) => reason !== "not_enabled");
+
 /** Names what a result could not cover, so that nobody takes a missing entry for proof. */
 export function CoverageGaps({ coverage: { gaps } }: { coverage: Coverage }) {
   const missing = gaps.filter(({ reason }) => reason !== "not_enabled");

@@ -27,7 +27,7 @@ import { download } from "../../lib/download";
 import { Store } from "../../lib/store";
 import { type Rule, RuleTable } from "../policies/PolicyList";
 import { AuditFrame } from "./AuditLog";
-import { type Coverage, CoverageGaps } from "./Coverage";
+import { type Coverage, CoverageGaps, hasGaps } from "./Coverage";
 import { OUTCOME_TONES, type Outcome } from "./search";
 
 interface Occurrences {
@@ -148,7 +148,8 @@ function Findings({ analysis, subject, onRevoked }: { analysis: Analysis; subjec
   };
   const exportReads = () => {
     const rows = reads.map(({ namespace, path, count, first, last }) => [namespace, path, count, first, last]);
-    download("token-reads.csv", encodeCsv([["namespace", "path", "count", "first", "last"], ...rows]), "text/csv");
+    const name = analysis.truncated || hasGaps(analysis) ? "token-reads-incomplete.csv" : "token-reads.csv";
+    download(name, encodeCsv([["namespace", "path", "count", "first", "last"], ...rows]), "text/csv");
   };
   const actions = (
     <>

@@ -2,7 +2,7 @@
 import { api } from "../../api/client";
 import { encodeCsv } from "../../lib/csv";
 import type { JsonObject } from "../../lib/json";
-import type { Coverage } from "./Coverage";
+import { type Coverage, hasGaps } from "./Coverage";
 
 export const OUTCOMES = ["success", "denied", "error"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
@@ -99,7 +99,7 @@ export async function exportEntries(filters: Filters): Promise<{ csv: string; co
   // A page can be short, so the number of requests has its own limit.
   for (let requests = 0; requests < 500 && rows.length < EXPORT_MAX && page?.next_cursor !== ""; requests++) {
     page = await search({ ...(page ? nextPage(filters, page) : filters), limit: 1000 });
-    covered &&= page.gaps.every(({ reason }) => reason === "not_enabled");
+    covered &&= !hasGaps(page);
     rows.push(...page.entries.map((entry) => COLUMNS.map((column) => [entry[column]].flat().join(" "))));
   }
   return { csv: encodeCsv([[...COLUMNS], ...rows]), count: rows.length, complete: covered && !page?.next_cursor };
