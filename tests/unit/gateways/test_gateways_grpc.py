@@ -71,6 +71,12 @@ class Snapshots:
     ) -> pb.RestoreSnapshotResponse:
         return pb.RestoreSnapshotResponse(index=sum([len(message.data.data) async for message in messages]))
 
+    @streaming_rpc(lasts_s=60.0)
+    async def LoadSnapshot(
+        self, messages: AsyncIterator[pb.LoadSnapshotRequest], call: Call
+    ) -> pb.LoadSnapshotResponse:
+        raise NotFound("these tests do not load snapshots")
+
 
 @asynccontextmanager
 async def serving(folder: Path, **limits: int) -> AsyncIterator[tuple[Served, grpc.aio.Channel, Snapshots]]:
