@@ -121,7 +121,7 @@ def test_a_token_is_created_found_and_revoked(ui: Ui, api: Api) -> None:
 
 
 def test_an_entity_gets_an_alias_and_joins_a_group_without_displacing_a_member(ui: Ui, api: Api) -> None:
-    api.write("sys/auth/directory", {"type": "userpass"})
+    api.write("sys/auth/accounts", {"type": "userpass"})
     page = ui.open("/identity")
     ui.click("Create entity")
     ui.fill("Name", "Grace")
@@ -129,9 +129,9 @@ def test_an_entity_gets_an_alias_and_joins_a_group_without_displacing_a_member(u
     ui.click("Create")
     ui.click("Add alias")
     ui.fill("Name", "grace")
-    page.get_by_label("Auth method").select_option(label="directory/")
+    page.get_by_label("Auth method").select_option(label="accounts/")
     ui.click("Add")
-    ui.expect_text("auth/directory/")
+    ui.expect_text("auth/accounts/")
     ui.check("entity")
     ui.click("Entities")
     ui.expect_text("userpass: grace")
