@@ -24,13 +24,13 @@ def vault() -> Iterator[Any]:
 async def made_here(node: CoreNode, name: str) -> list[tuple[str, dict[str, Any]]]:
     """A key with two versions, what the first one made, and how that is undone."""
     wanted = {**KEYS[name], "exportable": True, "allow_plaintext_backup": True}
-    await node.ask("update", f"transit/keys/{name}", wanted)
+    await node.ask("update", f"transit/keys/{name}", wanted, timeout_s=120)  # RSA keys are slow to generate
     made = []
     for does, undoes, data, back in uses(name):
         answer = await node.ask("update", f"transit/{does}/{name}", data)
         results = {k: v for k, v in answer.items() if k in ("ciphertext", "signature", "hmac")}
         made.append((undoes, {**back, **results}))
-    await node.ask("update", f"transit/keys/{name}/rotate")
+    await node.ask("update", f"transit/keys/{name}/rotate", timeout_s=120)
     return made
 
 

@@ -11,7 +11,8 @@ from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.snapshot.scope import Step
 from holdfast.proto.errors import InvalidArgument
 
-NOW = int(time.time())
+ISSUED = 4_000_000_000
+"""When the tokens were issued. It is in 2096, so that none expires while the tests run."""
 
 
 def vault_with(*entities: dict[int, Any]) -> SnapshotWriter:
@@ -29,9 +30,9 @@ def vault_with(*entities: dict[int, Any]) -> SnapshotWriter:
 def put_token(vault: SnapshotWriter, token_id: str, ttl_s: int, tree: str = "", **fields: Any) -> None:
     record = f"h{token_id.encode().hex():0>64}"
     token = {"id": token_id, "accessor": "x" + token_id[2:], "policies": ["default"], "path": "auth/token/create"}
-    token |= {"creation_time": NOW, "ttl": ttl_s * 10**9, **fields}
+    token |= {"creation_time": ISSUED, "ttl": ttl_s * 10**9, **fields}
     vault.put(f"{tree}sys/token/id/{record}", token)
-    expires = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(NOW + ttl_s))
+    expires = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(ISSUED + ttl_s))
     vault.put(f"{tree}sys/expire/id/{token['path']}/{record}", {"expire_time": expires, "auth": {"renewable": True}})
 
 
@@ -109,4 +110,4 @@ def test_a_child_in_another_namespace_cannot_outlive_its_parent() -> None:
     tokens = sent(translate(vault)[1], "tokens")
     assert list(tokens) == ["s.ada", "s.child.team01"]
     child = tokens["s.child.team01"]
-    assert (child["parent"], child["expire_time"], child["explicit_max_ttl"]) == ("s.ada", NOW + 600, 600)
+    assert (child["parent"], child["expire_time"], child["explicit_max_ttl"]) == ("s.ada", ISSUED + 600, 600)
