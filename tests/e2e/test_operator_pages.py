@@ -11,7 +11,7 @@ from support.running import running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = (
-    "kv", "tokens", "policies",
+    "kv", "kv-search-and-move", "kv-restore", "tokens", "policies",
     "audit", "namespaces", "quotas", "network-rules", "members", "keys", "backup", "restore",  # the last needs its file
 )  # fmt: skip
 BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)

@@ -5,6 +5,7 @@ from pathlib import Path
 import pyrage
 import pytest
 from support.command import Holdfast
+from support.fork_server import patient
 from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import errors
@@ -51,7 +52,11 @@ def rotate_root_key(running: Running) -> None:
 
 @pytest.mark.timeout(300)
 def test_a_revoked_secondary_has_no_authority_and_the_others_survive_a_root_key_rotation(tmp_path: Path) -> None:
-    with running_cluster(3) as london, running_cluster(1) as rome, running_cluster(1) as oslo:
+    with (
+        running_cluster(3, lambda cluster: patient(cluster.nodes)) as london,  # an election interrupts the handover
+        running_cluster(1) as rome,
+        running_cluster(1) as oslo,
+    ):
         write(london, "secret/data/before", data={"a": "1"})
         write(london, "sys/policies/acl/reader", policy='path "secret/*" { capabilities = ["read"] }')
         service_token = write(london, "auth/token/create", policies=["reader"])["client_token"]
@@ -69,7 +74,8 @@ def test_a_revoked_secondary_has_no_authority_and_the_others_survive_a_root_key_
                 read_secret(london, "before", token)
 
         rotate_root_key(london)
-        assert [london.seal_status(node).sealed for node in london.cluster.nodes] == [False] * 3
+        statuses = [london.seal_status(node) for node in london.cluster.nodes]
+        assert [status.sealed for status in statuses] == [False] * 3, statuses
         write(london, "secret/data/after", data={"a": "2"})
         assert eventually(lambda: read_secret(rome, "after"), "rome follows") == {"a": "2"}
         for token in (service_token, create_batch_token(rome)):

@@ -68,7 +68,7 @@ class Pods:
             command = [*daemon_command(), "server", f"-config={file}"]
             node = subprocess.Popen(command, stderr=sink, env=self.environment(number) | variables)
         try:
-            eventually(lambda: '"ready"' in log.read_text() or node.poll() is not None, "the node starts", 120)
+            eventually(lambda: '"event": "ready"' in log.read_text() or node.poll() is not None, "the node starts", 120)
             assert node.poll() is None, log.read_text()
             yield hvac.Client(self.url(number), token="")
         finally:

@@ -15,6 +15,7 @@ from holdfast.cluster.snapshot.restore import Head
 from holdfast.core.audit import AuditBroker
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.transit import TransitEngine
+from holdfast.proto.errors import NotFound
 from holdfast.server.snapshots.indexed_file import IndexedFile
 from holdfast.server.snapshots.loaded import LoadedFile, OpenSnapshot
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel, with_level
@@ -41,6 +42,8 @@ class SavedSnapshots:
         return before[-1] if before else "", after[0] if after else ""
 
     async def open(self, name: str) -> OpenSnapshot | None:
+        if name not in self.saved:
+            raise NotFound("there is no such snapshot")
         self.loading -= 1
         return None if self.loading >= 0 else self.saved[name][1]()
 
