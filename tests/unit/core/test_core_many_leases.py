@@ -2,8 +2,10 @@
 
 import asyncio
 import os
-import tracemalloc
+import sys
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -62,6 +64,12 @@ async def add_like(rig: LeaseRig, lease_id: str, count: int) -> None:
         await rig.node.consensus.propose(txn.batch(), timeout_s=1)
 
 
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[RocksStore]:
+    with closing(RocksStore.open(tmp_path / "store")) as opened:
+        yield opened
+
+
 MANY = int(os.environ.get("MANY_LEASES", "10000"))
 
 
@@ -69,11 +77,11 @@ MANY = int(os.environ.get("MANY_LEASES", "10000"))
     "count", [1000, pytest.param(MANY, marks=[pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.timeout(1200)])]
 )
 async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way_for_requests(
-    count: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    count: int, disk: RocksStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = {"plugin_name": "fake", "connection_url": "db", "username": "admin", "allowed_roles": "*"}
     driver, consensus = FakeDriver(), LocalConsensus()
-    consensus._names = disk = RocksStore.open(tmp_path / "store")  # whose lists pass over what was removed
+    consensus._names = disk  # whose lists pass over what was removed
     rig = await DatabaseRig(Connections({"fake": driver}), consensus).start(db=config)
     role = {"db_name": "db", "creation_statements": "make {{name}} {{password}}", "default_ttl": "60s"}
     await rig.ask("update", "database/roles/r", role)
@@ -87,31 +95,30 @@ async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way
     rig.advance(GRACE_S)
     began_s = rig.monotonic
     reads, longest, watching, requests = count_reads(rig.node.consensus), 0, True, asyncio.Condition()
+    held, references = 0, sys.getrefcount(store.LeaseEntry)  # each instance refers to its class
 
     async def rest(_: float) -> None:
         async with requests:
             await requests.wait()
 
     async def ask() -> None:
-        """Requests of 20 turns of the event loop each; notes how many records were read meanwhile at most."""
-        nonlocal longest
+        """Requests of 20 turns of the event loop each; notes the most records read meanwhile and leases held."""
+        nonlocal longest, held
         while watching:
             before = reads["records"]
             for _ in range(20):
                 await asyncio.sleep(0)
             longest = max(longest, reads["records"] - before)
+            held = max(held, sys.getrefcount(store.LeaseEntry) - references)
             async with requests:
                 requests.notify_all()
 
     monkeypatch.setattr(making_way, "asyncio", SimpleNamespace(sleep=rest))
     asker = asyncio.create_task(ask())
-    tracemalloc.start()
     for _ in range(30):
         rig.advance(BEGIN_S)
         await rig.keeper.step()
         await rig.keeper.settle()
-    _, most = tracemalloc.get_traced_memory()
-    tracemalloc.stop()
     watching = False
     await asker
     assert rig.observer.revocations["revoked"] >= 250
@@ -119,7 +126,7 @@ async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way
     assert reads["longest"] <= 100
     counted = count / 25  # that they are counted takes some lists, too
     assert reads["lists"] < rig.observer.revocations["revoked"] + counted, "each passes over what was removed"
-    assert most < 10_000_000
+    assert 0 < held <= 100
     monkeypatch.setattr(making_way, "REST_S", 0)
     monkeypatch.setattr(making_way, "asyncio", asyncio)
     while len(driver.users) > 2:
@@ -130,7 +137,6 @@ async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way
     assert rig.monotonic > began_s + count / RATE_PER_S - 1
     assert await rig.lease_records() == 0
     assert rig.observer.revocations == {"revoked": count + 1}
-    disk.close()
 
 
 async def test_all_leases_below_a_path_are_listed_page_by_page() -> None:

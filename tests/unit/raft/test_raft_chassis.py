@@ -22,10 +22,10 @@ def test_another_pysyncobj_is_refused_with_what_to_do(monkeypatch: pytest.Monkey
 
 
 def test_a_machine_opens_no_thread_and_no_descriptor() -> None:
-    threads, descriptors = threading.active_count(), set(os.listdir("/proc/self/fd"))
+    threads, descriptors = set(threading.enumerate()), set(os.listdir("/proc/self/fd"))
     node = Alone()
     node.lead()
-    assert threading.active_count() == threads
+    assert set(threading.enumerate()) <= threads
     assert set(os.listdir("/proc/self/fd")) <= descriptors
 
 
