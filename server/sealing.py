@@ -133,6 +133,7 @@ class Sealing:
 
     async def stop(self) -> None:
         """Stop all components. Idempotent, and safe without `start`."""
+        await self._key_sender.stop()
         await self._receiver.stop()
         await self._enrolment.stop()
         await self._keys.stop()

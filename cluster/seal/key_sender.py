@@ -15,6 +15,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.peer.calls import PeerCalls
+from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import KeyRequest, wrap
@@ -41,6 +42,9 @@ DELIVER_CALL = "seal.deliver"
 
 BARRIER_TIMEOUT_S = 5.0
 CALL_TIMEOUT_S = 10.0
+ROTATION_ATTEMPTS = 4
+"""How many times each member is offered a rotated root key. The cluster cannot serve until a quorum has it."""
+RETRY_S = 1.0
 ASKS_MAX = 10
 """The maximum number of requests per member in `ASKS_WINDOW_S`. The limit for all members is four times this."""
 ASKS_WINDOW_S = 60.0
@@ -107,7 +111,12 @@ class KeySender:
         self._trusts = trusts
         self._on_handover = on_handover
         self._requests: deque[tuple[float, str]] = deque()
+        self._tasks = Tasks()
         calls.serve(ASK_CALL, self._on_request)
+
+    async def stop(self) -> None:
+        """Cancel the handover of a rotated root key, if one is in progress."""
+        await self._tasks.cancel_all()
 
     async def _on_request(self, caller: str, payload: bytes) -> bytes:
         """Handle a sealed member's request for the root key."""
@@ -126,24 +135,38 @@ class KeySender:
 
         Return one result per other member. A failure on one member does not affect the others.
 
-        rotated: whether the root key has just been replaced.
+        rotated: whether the root key has just been replaced. That sealed the other members, so the handover is retried
+            after a transient error, such as an election, and continues if the caller is cancelled.
         """
-        offer = CATCH_UP if rotated else b""
-        members = [peer.member.node_id for peer in self._consensus.status().peers]
+        if not rotated:
+            return await self._unseal_all(b"", attempts=1)
+        handover = self._tasks.spawn(self._unseal_all(CATCH_UP, ROTATION_ATTEMPTS), name="root key handover")
+        return await asyncio.shield(handover)
+
+    async def _unseal_all(self, offer: bytes, attempts: int) -> list[UnsealResult]:
+        others = [
+            peer.member.node_id for peer in self._consensus.status().peers if peer.member.node_id != self._node_id
+        ]
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._unseal(name, offer)) for name in members if name != self._node_id]
+            tasks = [group.create_task(self._unseal(name, offer, attempts)) for name in others]
         return [task.result() for task in tasks]
 
-    async def _unseal(self, node_id: str, offer: bytes) -> UnsealResult:
-        try:
-            offered = await self._calls.call(node_id, OFFER_CALL, offer, timeout_s=CALL_TIMEOUT_S)
-            request = decode_message(offered, OfferResponse, "the peer's response").request
-            if request is None:
-                return UnsealResult(node_id, unsealed=True, already=True)
+    async def _unseal(self, node_id: str, offer: bytes, attempts: int) -> UnsealResult:
+        while True:
+            try:
+                return await self._offer(node_id, offer)
+            except HoldfastError as error:
+                attempts -= 1
+                if not attempts or not error.retryable:
+                    return UnsealResult(node_id, unsealed=False, reason=error.message)
+            await asyncio.sleep(RETRY_S)
+
+    async def _offer(self, node_id: str, offer: bytes) -> UnsealResult:
+        offered = await self._calls.call(node_id, OFFER_CALL, offer, timeout_s=CALL_TIMEOUT_S)
+        request = decode_message(offered, OfferResponse, "the peer's response").request
+        if request is not None:
             await self._reported("ceremony", node_id, self._deliver(node_id, request))
-        except HoldfastError as error:
-            return UnsealResult(node_id, unsealed=False, reason=error.message)
-        return UnsealResult(node_id, unsealed=True)
+        return UnsealResult(node_id, unsealed=True, already=request is None)
 
     async def _deliver(self, node_id: str, request: KeyRequest) -> bytes:
         wrapped = await self._wrapped_for(node_id, request)

@@ -74,6 +74,7 @@ class Node:
         return node_id not in self.distrusted
 
     async def close(self) -> None:
+        await self.giver.stop()
         await self.receiver.stop()
         await self.seal.close()
 
@@ -272,6 +273,43 @@ async def test_a_ceremony_reports_each_node_that_it_could_not_unseal() -> None:
         assert "not in contact with a quorum" in results[1].reason
         assert second.seal.sealed
         assert third.seal.sealed
+
+
+@pytest.mark.parametrize("failing", [0, 1], ids=["sender", "receiver"])
+async def test_a_rotated_root_key_is_handed_over_after_an_election(failing: int, monkeypatch) -> None:
+    monkeypatch.setattr(key_sender, "RETRY_S", 0)
+    async with three_nodes(share=False) as three:
+        consensus = three.nodes[failing].consensus
+        read_barrier, errors = consensus.read_barrier, [NoLeader("an election is in progress")] * 2
+
+        async def read_barrier_during_election(*, timeout_s: float) -> int:
+            if errors:
+                raise errors.pop()
+            return await read_barrier(timeout_s=timeout_s)
+
+        monkeypatch.setattr(consensus, "read_barrier", read_barrier_during_election)
+        results = await three.nodes[0].giver.unseal_members(rotated=True)
+        assert [result.unsealed for result in results] == [True, True]
+        assert not any(node.seal.sealed for node in three.nodes)
+
+
+async def test_the_handover_of_a_rotated_root_key_gives_up_on_unreachable_and_untrusted_members(monkeypatch) -> None:
+    monkeypatch.setattr(key_sender, "RETRY_S", 0)
+    async with three_nodes(share=False) as three:
+        first = three.nodes[0]
+        first.port.down.add("node-2")
+        first.distrusted.add("node-3")
+        assert [result.unsealed for result in await first.giver.unseal_members(rotated=True)] == [False, False]
+        assert first.handovers == [("ceremony", "PERMISSION_DENIED")], "a rejection is not retried"
+
+
+async def test_a_rotated_root_key_is_handed_over_although_the_client_disconnects() -> None:
+    async with three_nodes(share=False) as three:
+        request = asyncio.create_task(three.nodes[0].giver.unseal_members(rotated=True))
+        await asyncio.sleep(0)
+        request.cancel()
+        await until(lambda: not any(node.seal.sealed for node in three.nodes))
+        assert request.cancelled()
 
 
 async def test_an_unknown_client_cannot_offer_the_key() -> None:
