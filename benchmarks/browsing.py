@@ -128,6 +128,9 @@ def _measure(server: StartedHoldfast, token: str, case: Case) -> Timing:
         requests += 1
         if page.get("keys") or page.get("matches"):
             break
+    else:
+        if case.has_target:
+            raise ServerError(f'"{case.name}" returned no results, although the loaded secrets match it')
     return Timing(time.perf_counter() - began, cpu_s(pids) - began_cpu_s, requests)
 
 

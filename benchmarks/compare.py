@@ -61,21 +61,27 @@ def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say)
 
     A local workload runs with the first server only.
     """
-    rounds: dict[str, list[Round]] = {}
+    warm_ups: dict[str, Round] = {}
     for server in servers[:1] if workload.local else servers:
         try:
-            _round(server, workload, plan, plan.warm_up_s, Random(plan.seed))
+            warm_ups[server.name] = _round(server, workload, plan, plan.warm_up_s, Random(plan.seed))
         except UnsupportedFeature as missing:
             say(f"{workload.name}: not on {server.name}, which has no {missing}")
-        else:
-            rounds[server.name] = []
-    supported = [server for server in servers if server.name in rounds]
+    supported = [server for server in servers if server.name in warm_ups]
+    rounds: dict[str, list[Round]] = {name: [] for name in warm_ups}
+    background_s = dict.fromkeys(warm_ups, 0.0)
     for number in range(plan.rounds if supported else 0):
         say(f"{workload.name}: round {number + 1} of {plan.rounds}")
         turn = number % len(supported)
         for server in (*supported[turn:], *supported[:turn]):
+            before_s = [(other, cpu_s(other.pids())) for other in supported if other is not server]
             rounds[server.name].append(_round(server, workload, plan, plan.seconds, Random(plan.seed + number)))
-    return [Series(workload.name, name, server_rounds) for name, server_rounds in rounds.items()]
+            for other, other_before_s in before_s:
+                background_s[other.name] += cpu_s(other.pids()) - other_before_s
+    return [
+        Series(workload.name, name, rounds[name], warm_up.done.failures, background_s[name])
+        for name, warm_up in warm_ups.items()
+    ]
 
 
 def _round(server: Server, workload: Workload, plan: Plan, seconds: float, chance: Random) -> Round:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import platform
 import time
@@ -34,9 +35,10 @@ class Machine:
     def text(self) -> str:
         """Return a one-line description."""
         synced = "in memory: syncs cost nothing" if self.in_memory else f"fsync p50 {self.fsync_p50_ms:.2f} ms"
+        after = "" if math.isnan(self.load_after) else f", {self.load_after:.1f} after"
         return (
             f"{self.cores} cores ({self.cpu}), {self.memory_mib} MiB, Linux {self.kernel}, Python {self.python}, "
-            f"{self.file_system} ({synced}), load 1 min {self.load_before:.1f} before, {self.load_after:.1f} after"
+            f"{self.file_system} ({synced}), load 1 min {self.load_before:.1f} before{after}"
         )
 
     @property

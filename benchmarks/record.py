@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from statistics import median
 from typing import Any
 
@@ -44,16 +44,32 @@ class Series:
     """All timed rounds of one benchmark workload on one server.
 
     Rates and CPU times are medians over the rounds; latencies are pooled.
+
+    warm_up_failures: the failures before the first timed round, by reason.
+    background_cpu_s: the server's CPU time during the timed rounds of the other servers.
     """
 
     workload: str
     server: str
     rounds: Sequence[Round]
+    warm_up_failures: Mapping[str, int] = field(default_factory=dict)
+    background_cpu_s: float = 0.0
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
         """Return the server's CPU microseconds per operation, as the median over the rounds."""
         figures = [figure for round_ in self.rounds if (figure := round_.cpu_us(at_rest)) is not None]
         return median(figures) if figures else None
+
+    @property
+    def total_cpu_us(self) -> float | None:
+        """The mean CPU microseconds per operation, including background work.
+
+        The median omits work that is deferred until after a round or that occurs in few rounds, such as a compaction.
+        """
+        in_rounds_s = sum(round_.server_cpu_s or 0.0 for round_ in self.rounds)
+        if not in_rounds_s or not self.operations:
+            return None
+        return (in_rounds_s + self.background_cpu_s) / self.operations * 1e6
 
     @property
     def thread_us(self) -> float | None:
@@ -100,8 +116,8 @@ class Series:
 
     @property
     def failures(self) -> Counter[str]:
-        """The number of failures by reason."""
-        return sum((Counter(round_.done.failures) for round_ in self.rounds), Counter[str]())
+        """The number of failures by reason, including those of the warm-up."""
+        return sum((Counter(round_.done.failures) for round_ in self.rounds), Counter(self.warm_up_failures))
 
     @property
     def latencies(self) -> Histogram:
@@ -122,6 +138,7 @@ class ServerSummary:
     busiest: the usage of its busiest process.
     elections: the increase of the Raft term during the workloads.
     anonymous_mib: the highest memory usage of all its processes, without mapped files.
+    version: the version of a server other than Holdfast.
     """
 
     name: str
@@ -129,12 +146,13 @@ class ServerSummary:
     busiest: float | None = None
     elections: int | None = None
     anonymous_mib: float | None = None
+    version: str = ""
 
 
 @dataclass(frozen=True)
 class Comparison:
     """The results of workloads on servers. `commit` identifies the runner and `holdfast`; it is empty outside a
-    checkout.
+    checkout. `aborted` has the error of each workload that could not be completed.
     """
 
     began: str
@@ -143,6 +161,7 @@ class Comparison:
     plan: Plan
     servers: Sequence[ServerSummary]
     series: Sequence[Series]
+    aborted: Mapping[str, str] = field(default_factory=dict)
 
     def of(self, workload: str, server: str) -> Series | None:
         """Return the series of a workload on a server, or None if it was not measured."""
@@ -158,6 +177,8 @@ class Comparison:
         if summary is None:
             return None
         failed = sum(series.failures.total() for series in self.series if series.server == server)
+        if figure == "failed" and self.aborted and not failed:
+            return None  # an aborted workload may have had failures
         return {"failed": failed, "elections": summary.elections, "anonymous_mib": summary.anonymous_mib}[figure]
 
     def pairs(self) -> list[tuple[Series, Series]]:

@@ -69,9 +69,12 @@ def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Ve
     lines = [
         results_page.TITLE,
         "",
-        "Written by `holdfast-bench results`. Terms: [benchmarks.md](../docs/development/benchmarks.md).",
+        "Terms: [benchmarks.md](../docs/development/benchmarks.md).",
         "",
         "## Targets",
+        "",
+        "This section and the following ones are written by `holdfast-bench results`, from other runs than Fleet: see",
+        "their dates, commits and machines. They use one token, and call Holdfast over gRPC and Vault over HTTP/2.",
         "",
         targets.markdown(verdicts),
     ]

@@ -31,6 +31,9 @@ RUN_FIGURES = ("failed", "elections", "anonymous_mib")
 FLEET = "fleet"
 """The suite of the targets that `holdfast-bench fleet` evaluates."""
 
+_BASELINE_FAILURES_MAX = 0.01
+"""The most failures per successful operation that a baseline may have. Failed requests inflate its cost per success."""
+
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
 
 _FIGURES: Mapping[str, Callable[[Series], float | None]] = {
@@ -132,14 +135,20 @@ def _at_rest_ms(comparison: Comparison | None) -> float | None:
 
 
 def _evaluate_relative(target: Target, comparison: Comparison | None) -> Verdict:
-    """Evaluate a relative target against the first of its baseline servers that was measured."""
+    """Evaluate a relative target against the first baseline server that was measured with few or no failures."""
     for server, at_most in target.beside.items():
         mine = _figure(target, comparison, target.workload)
         theirs = _figure(target, comparison, target.workload, server)
-        if comparison is not None and mine and theirs:
+        if comparison is not None and mine and theirs and not _failed_often(comparison.of(target.workload, server)):
             ratio = _ratio(comparison, target, server) or mine / theirs
             return Verdict(target, f"at most {at_most:g}", ratio, server, reached=ratio <= at_most)
     return Verdict(target, " or ".join(f"at most {ratio:g} of {server}" for server, ratio in target.beside.items()))
+
+
+def _failed_often(series: Series | None) -> bool:
+    if series is None:
+        return False
+    return sum(round_.done.failed for round_ in series.rounds) > _BASELINE_FAILURES_MAX * series.operations
 
 
 def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:

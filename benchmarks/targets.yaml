@@ -6,7 +6,7 @@
 #   For a whole fleet run (workload: all): failed (requests), elections, anonymous_mib (memory without mapped files).
 # at_most, at_least: a number.
 # beside: alternatively, the maximum ratio to another server in the same run. The first listed server that was
-#   measured is the baseline; the output names it.
+#   measured, with at most one failure per 100 operations, is the baseline; the output names it.
 # beside_workload: the limit applies to the ratio to another workload.
 # suite: fleet for the targets that `holdfast-bench fleet` reports instead.
 
@@ -64,5 +64,5 @@
   figure: cpu_us
   at_most: 1.5
   beside_workload: get-few-tokens
-- {suite: fleet, name: elections, workload: all, figure: elections, at_most: 0}
-- {suite: fleet, name: failed requests, workload: all, figure: failed, at_most: 0}
+- {suite: fleet, name: elections during this run, workload: all, figure: elections, at_most: 0}
+- {suite: fleet, name: failed requests during this run, workload: all, figure: failed, at_most: 0}

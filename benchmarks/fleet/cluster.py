@@ -119,6 +119,10 @@ class HttpCluster:
             time.sleep(0.5)
         raise ServerError(f"some nodes of {self.name} did not become voters within {_CATCH_UP_S:.0f} s")
 
+    def read_version(self) -> str:
+        """Return Vault's version, or "" for Holdfast, which a commit identifies."""
+        return str(self.read("sys/seal-status")["version"]) if isinstance(self.started, StartedVault) else ""
+
     def read_term(self) -> int:
         """Return the Raft term, which every election increases."""
         servers = self.read("sys/storage/raft/autopilot/state")["data"]["servers"]

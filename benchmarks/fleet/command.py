@@ -18,7 +18,7 @@ from holdfast.benchmarks import record, results_page, sample_secrets, targets
 from holdfast.benchmarks.compare import compare
 from holdfast.benchmarks.fleet import report
 from holdfast.benchmarks.fleet.cluster import HttpCluster
-from holdfast.benchmarks.fleet.population import Fleet, FleetSize, sign_identities
+from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE, Fleet, FleetSize, sign_identities
 from holdfast.benchmarks.fleet.workloads import WORKLOADS
 from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import anonymous_mib, cpu_s
@@ -47,17 +47,26 @@ _HTTP2_CONNECTIONS = 8
     help="A server to start: holdfast, holdfast@COMMIT, or vault (the `vault` command in PATH). May be repeated; the"
     " first is compared with the others.",
 )
-@click.option("--tokens", default=15_000, type=_COUNT, help="The number of tokens, each with its own entity.")
-@click.option("--policies", default=1000, type=_COUNT, help="The number of applications, each with its own policy.")
-@click.option("--secrets", default=100_000, type=_COUNT, help="The number of secrets, spread over the applications.")
+@click.option(
+    "--tokens", default=TARGET_SIZE.tokens, type=_COUNT, help="The number of tokens, each with its own entity."
+)
+@click.option(
+    "--policies",
+    default=TARGET_SIZE.policies,
+    type=_COUNT,
+    help="The number of applications, each with its own policy.",
+)
+@click.option(
+    "--secrets", default=TARGET_SIZE.secrets, type=_COUNT, help="The number of secrets, spread over the applications."
+)
 @click.option(
     "--names",
     "listed",
-    default=sample_secrets.IN_A_FOLDER,
+    default=TARGET_SIZE.names,
     type=click.IntRange(1, sample_secrets.IN_A_FOLDER),
     help="The number of additional secrets in the folder that is listed.",
 )
-@click.option("--nodes", default=3, type=_COUNT, help="The number of nodes in each cluster.")
+@click.option("--nodes", default=TARGET_NODES, type=_COUNT, help="The number of nodes in each cluster.")
 @click.option(
     "--workers",
     default=0,
@@ -123,17 +132,19 @@ def fleet(
             clusters = [_start(stack, spec, Path(folder) / str(n), nodes) for n, spec in enumerate(specs)]
             if workers:
                 clusters.append(_start(stack, "holdfast", Path(folder) / "workers", nodes, workers))
-            servers, series = _measure(_load(threads, clusters, size, seed), names or list(WORKLOADS), plan)
+            servers, series, aborted = _measure(_load(threads, clusters, size, seed), names or list(WORKLOADS), plan)
         except (targets.TargetsError, ServerError, ConnectionLost, NotInstalled) as error:
             raise click.ClickException(str(error)) from error
     machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
-    comparison = record.Comparison(began, commit(), machine, plan, servers, series)
+    comparison = record.Comparison(began, commit(), machine, plan, servers, series, aborted)
     if json_file is not None:
         json_file.write_bytes(record.to_json(record.Record(comparison)))
     section = report.markdown(comparison, size, nodes, targets.evaluate(fleet_targets, record.Record(comparison)))
     click.echo(section)
     if page_file is not None:
         results_page.write(page_file, results_page.read(page_file), section)
+    if aborted:
+        raise click.ClickException(f"the results are incomplete, because workloads were aborted: {', '.join(aborted)}")
 
 
 def _start(stack: contextlib.ExitStack, text: str, folder: Path, nodes: int, workers: int = 0) -> HttpCluster:
@@ -165,26 +176,35 @@ def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, s
     return {loaded.cluster.name: loaded for loaded in threads.map(load, clusters)}
 
 
-def _measure(fleets: dict[str, Fleet], names: Sequence[str], plan: Plan) -> tuple[list[ServerSummary], list[Series]]:
-    """Run the workloads, and return a summary of each server and the measurements.
+def _measure(
+    fleets: dict[str, Fleet], names: Sequence[str], plan: Plan
+) -> tuple[list[ServerSummary], list[Series], dict[str, str]]:
+    """Run the workloads, and return a summary of each server, the measurements, and the aborted workloads' errors.
 
     A server's memory is sampled after each workload, and its summary has the highest sample.
     """
     clusters = [each.cluster for each in fleets.values()]
     terms = {cluster.name: cluster.read_term() for cluster in clusters}
-    memory, series = dict.fromkeys(fleets, 0.0), list[Series]()
+    memory, series, aborted = dict.fromkeys(fleets, 0.0), list[Series](), dict[str, str]()
     for name in names:
         with _timed(name):
             try:
                 series += compare(clusters, WORKLOADS[name].bind(fleets), plan, lambda _line: None)
             except (ServerError, ConnectionLost) as error:  # keep the results of the other workloads
                 click.echo(f"{name}: not measured: {error}", err=True)
+                aborted[name] = str(error)
         memory = {cluster.name: max(memory[cluster.name], anonymous_mib(cluster.pids())) for cluster in clusters}
     summaries = [
-        ServerSummary(each.name, None, elections=each.read_term() - terms[each.name], anonymous_mib=memory[each.name])
+        ServerSummary(
+            each.name,
+            None,
+            elections=each.read_term() - terms[each.name],
+            anonymous_mib=memory[each.name],
+            version=each.read_version(),
+        )
         for each in clusters
     ]
-    return summaries, series
+    return summaries, series, aborted
 
 
 @contextlib.contextmanager

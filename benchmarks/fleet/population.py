@@ -62,6 +62,11 @@ class FleetSize:
         )
 
 
+TARGET_SIZE = FleetSize(tokens=15_000, policies=1000, secrets=100_000, names=sample_secrets.IN_A_FOLDER)
+TARGET_NODES = 3
+"""With TARGET_SIZE, the deployment for which the fleet's performance targets are defined."""
+
+
 @dataclass(frozen=True)
 class Identities:
     """An RS256 JWT for each instance, and the PEM public key that verifies the JWTs."""

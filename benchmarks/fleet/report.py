@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import median
 
 from holdfast.benchmarks import targets
-from holdfast.benchmarks.fleet.population import FleetSize
+from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE, FleetSize
 from holdfast.benchmarks.fleet.workloads import WORKLOADS
 from holdfast.benchmarks.record import Comparison, Series
 from holdfast.benchmarks.report import format_commit, format_failures, format_whole
@@ -18,7 +18,9 @@ def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[ta
     """Return the section: the conditions, a row for each workload, a row for each server, and the targets."""
     plan, names = run.plan, [server.name for server in run.servers]
     columns = [f"{name} {column}" for name in names for column in ("CPU µs", "per second", "p99 ms")]
-    columns += [f"CPU time relative to {name} (min, max)" for name in names[1:]]
+    for name in names[1:]:
+        columns += [f"CPU time relative to {name} (min, max)", "with background work"]
+    versions = "".join(f", with {server.name} {server.version}" for server in run.servers if server.version)
     workloads = list(dict.fromkeys(series.workload for series in run.series))
     return "\n".join(
         [
@@ -27,9 +29,11 @@ def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[ta
             f"Written by `holdfast-bench fleet`: {size.describe()}.",
             f"Each cluster has {nodes} nodes, TLS and a file audit device, and is called through Vault's HTTP API.",
             f"{plan.in_flight} requests in flight, {plan.rounds} rounds of {plan.seconds:g} s, alternating servers.",
-            "CPU time is per operation, for all nodes.",
+            "CPU time is per operation, for all nodes: the median of the rounds.",
+            "*with background work*: the ratio of the totals, including CPU time during the other servers' rounds.",
             f"Machine, shared by the servers and the load generator: {run.machine.text()}.",
-            f"Measured {run.began} at commit {format_commit(run.commit)}.",
+            f"Measured {run.began} at commit {format_commit(run.commit)}{versions}.",
+            *_warnings(run, size, nodes),
             "",
             *_table(["workload", *columns, "description"], [_workload_row(run, name) for name in workloads]),
             "",
@@ -45,6 +49,16 @@ def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[ta
     )
 
 
+def _warnings(run: Comparison, size: FleetSize, nodes: int) -> list[str]:
+    """Return a paragraph for each reason why the run cannot confirm the targets."""
+    warnings = [f"**{workload} was aborted:** {error}" for workload, error in run.aborted.items()]
+    if (size, nodes) != (TARGET_SIZE, TARGET_NODES):
+        warnings.append(f"**The targets apply to another size:** {TARGET_NODES} nodes, {TARGET_SIZE.describe()}.")
+    if run.machine.shared:
+        warnings.append("**The machine was busy before the run**, so even the ratios are less reliable.")
+    return [line for warning in warnings for line in ("", warning)]
+
+
 def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
     return [f"| {' | '.join(cells)} |" for cells in (columns, ["---"] * len(columns), *rows)]
 
@@ -52,9 +66,16 @@ def _table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
 def _workload_row(run: Comparison, workload: str) -> list[str]:
     first, *others = (run.of(workload, server.name) for server in run.servers)
     figures = [cell for series in (first, *others) for cell in _figures(series)]
-    ratios = [run.cpu_ratios(first, other) if first and other else [] for other in others]
-    spreads = [f"**{median(each):.2f}** ({min(each):.2f}, {max(each):.2f})" if each else "-" for each in ratios]
-    return [workload, *figures, *spreads, WORKLOADS[workload].summary]
+    ratios = [cell for other in others for cell in _ratios(run, first, other)]
+    return [workload, *figures, *ratios, WORKLOADS[workload].summary]
+
+
+def _ratios(run: Comparison, first: Series | None, other: Series | None) -> list[str]:
+    """Return the median CPU time ratio with its range, and the ratio that includes background work."""
+    if first is None or other is None or not (ratios := run.cpu_ratios(first, other)):
+        return ["-"] * 2
+    total = f"{first.total_cpu_us / other.total_cpu_us:.2f}" if first.total_cpu_us and other.total_cpu_us else "-"
+    return [f"**{median(ratios):.2f}** ({min(ratios):.2f}, {max(ratios):.2f})", total]
 
 
 def _workers_section(run: Comparison, workloads: Sequence[str]) -> list[str]:
@@ -69,9 +90,11 @@ def _workers_section(run: Comparison, workloads: Sequence[str]) -> list[str]:
         without, with_workers = run.of(workload, single), run.of(workload, parallel)
         if without and with_workers and (ratios := run.cpu_ratios(with_workers, without)):
             loops = [f"{format_whole(each.loop_us)} ({each.loop_share or 0:.0%})" for each in (without, with_workers)]
-            rows.append([workload, *loops, f"{median(ratios) - 1:+.0%}"])
+            rows.append(
+                [workload, *loops, f"{median(ratios) - 1:+.0%} ({min(ratios) - 1:+.0%}, {max(ratios) - 1:+.0%})"]
+            )
     columns = [f"{name}: main loop µs (share of its node)" for name in (single, parallel)]
-    return ["", *_table(["workload", *columns, "CPU time added by workers"], rows)]
+    return ["", *_table(["workload", *columns, "CPU time added by workers (min, max)"], rows)]
 
 
 def _figures(series: Series | None) -> list[str]:

@@ -74,7 +74,7 @@ def test_a_comparison_is_reported_in_json_and_as_a_table(tmp_path: Path) -> None
     told = json.loads(told_in.read_text())
     assert set(told) == {"comparison", "scale"}
     told = told["comparison"]
-    assert set(told) == {"began", "commit", "machine", "plan", "servers", "series"}
+    assert set(told) == {"began", "commit", "machine", "plan", "servers", "series", "aborted"}
     rounds = [(series["workload"], len(series["rounds"])) for series in told["series"]]
     assert rounds == [("get", 2), ("get", 2), ("put", 2), ("put", 2)]
     for one in (one for series in told["series"] for one in series["rounds"]):
@@ -119,6 +119,7 @@ def test_every_fleet_workload_runs_on_both_servers(tmp_path: Path) -> None:
     section = bench("fleet", *size, *plan, f"--write={page}", f"--json={saved}", PATH=search)
     assert page.read_text() == f"# Results\n\n{section}\n## Targets\n\nunchanged\n"
     assert "not measured" not in section
+    assert ", with vault " in section
     run = json.loads(saved.read_text())["comparison"]
     results = {(series["workload"], series["server"]): series["rounds"][0]["done"] for series in run["series"]}
     assert list(results) == [(workload, server) for workload in WORKLOADS for server in ("holdfast", "vault")]
