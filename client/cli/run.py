@@ -232,6 +232,7 @@ class _Supervisor:
     _problem: the error of that read.
     _replacing: whether no program is currently running to receive a signal.
     _ended: the terminating signal that was received, or 0 while changes should still restart the program.
+    _finished: whether the program has exited for the last time, which ends the thread.
     """
 
     def __init__(
@@ -257,6 +258,7 @@ class _Supervisor:
         self._problem = ""
         self._replacing = True
         self._ended = 0
+        self._finished = False
 
     def run_until_exit(self, variables: dict[str, str]) -> int:
         """Run the program to completion. Return its exit code, or the negated number of the signal that killed it."""
@@ -267,6 +269,13 @@ class _Supervisor:
             self._secrets.end(all_filled=True)
         self._variables = variables
         threading.Thread(target=self._follow, daemon=True).start()
+        try:
+            return self._supervise(variables)
+        finally:
+            self._finished = True
+            self._news.set()
+
+    def _supervise(self, variables: dict[str, str]) -> int:
         while True:
             process = self._start(variables)
             while process.poll() is None:
@@ -306,9 +315,11 @@ class _Supervisor:
         self._wakeup.set()
 
     def _follow(self) -> None:
-        while True:
+        while not self._finished:
             self._news.wait(max(0.0, min(self._secrets.due_s, self._retry_at_s) - elapsed_s()))
             self._news.clear()
+            if self._finished:
+                return
             self._variables = self._refresh(self._variables)
             self._wakeup.set()
 

@@ -60,6 +60,7 @@ class Cluster:
         self.asked: list[Request] = []
         self.renewal: Callable[[], ProxyResponse] = lambda: answer(lease_duration=60, auth=None)
         self.kept = LeaseCache(self.send, lambda: "own", lambda: self.now)
+        self.kept._renewing = threading.current_thread()  # a background thread would race with the tests' renewals
 
     def send(self, request: Request) -> ProxyResponse:
         self.asked.append(request)

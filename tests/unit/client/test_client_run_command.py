@@ -85,8 +85,10 @@ def _signals() -> Iterator[None]:
 @pytest.mark.usefixtures("_signals")
 def test_the_programs_end_does_not_wait_for_the_cluster(tmp_path: Path) -> None:
     asked, over, answered = threading.Event(), threading.Event(), list[bool]()
+    readers = list[threading.Thread]()
 
     def read() -> dict[str, str]:
+        readers.append(threading.current_thread())
         asked.set()
         answered.append(over.wait(60))
         return {}
@@ -104,6 +106,9 @@ def test_the_programs_end_does_not_wait_for_the_cluster(tmp_path: Path) -> None:
         assert answered == []
     finally:
         over.set()
+    readers[0].join(60)
+    assert not readers[0].is_alive()
+    assert len(readers) == 1, "secrets are no longer read after the program has exited"
 
 
 @pytest.mark.usefixtures("_signals")
