@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
-from support.running import Running, eventually
+from support.running import Running, eventually, read_files
 
 from holdfast.client import Client, errors
 
@@ -145,5 +145,5 @@ def test_no_log_and_no_audit_line_holds_a_password_or_a_token(running: Running, 
     secrets = (PASSWORD, "a wrong guess", token)
     for secret in secrets:
         assert secret not in text
-    for path in running.cluster.directory.rglob("*.log"):
-        assert not any(secret in path.read_text(errors="replace") for secret in secrets)
+    for path, content in read_files(running.cluster.directory, "*.log").items():
+        assert not any(secret.encode() in content for secret in secrets), path

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 from support.relay import RecordingRelay
-from support.running import Running, running_cluster
+from support.running import Running, read_files, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
@@ -115,10 +115,7 @@ def assert_absent(running: Running, haystacks: dict[str, bytes]) -> None:
 
 def test_no_secret_in_any_file_of_the_data_folders(watched: Watched) -> None:
     files = {
-        str(path): path.read_bytes()
-        for node in watched.running.cluster.nodes
-        for path in node.data_dir.rglob("*")
-        if path.is_file()
+        path: content for node in watched.running.cluster.nodes for path, content in read_files(node.data_dir).items()
     }
     assert sum(len(content) for content in files.values()) > 10_000, "the test looked at the wrong folders"
     assert_absent(watched.running, files)

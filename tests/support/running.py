@@ -223,6 +223,17 @@ def eventually_passes(check: Callable[[], object], what: str) -> None:
         raise late from (failed[0] if failed else None)
 
 
+def read_files(folder: Path, pattern: str = "*") -> dict[str, bytes]:
+    """Return the content of the files below a folder of running nodes, by path."""
+
+    def read_all() -> list[dict[str, bytes]]:
+        with contextlib.suppress(FileNotFoundError):  # RocksDB has replaced a listed file: list again
+            return [{str(file): file.read_bytes() for file in folder.rglob(pattern) if file.is_file()}]
+        return []
+
+    return eventually(read_all, f"the files in {folder} are read")[0]
+
+
 def remove_peer(client: Client, node_id: str) -> None:
     """Remove a member as soon as that is allowed: a new leader refuses until it has reached the others."""
 

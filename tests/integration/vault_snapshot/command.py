@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from support.running import read_files
 from support.terminal import typed
 from support.vault_snapshots import Api, RaftVault
 
@@ -35,7 +36,7 @@ class TestCommand:
 
     def test_no_file_of_the_cluster_has_a_secret_or_its_name(self, imported: Any, cluster: Api) -> None:
         assert cluster.read(f"command/{NAME}") == {"password": VALUE}
-        contents = [file.read_bytes() for file in imported.running.cluster.directory.rglob("*") if file.is_file()]
+        contents = read_files(imported.running.cluster.directory).values()
         assert not any(text.encode() in content for text in (NAME, VALUE) for content in contents)
 
     def test_keys_are_prompted_for_without_echo_and_a_mistake_can_be_corrected(
