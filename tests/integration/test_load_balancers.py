@@ -14,6 +14,7 @@ import grpc
 import pytest
 import yaml
 from support.client_certificates import Authority
+from support.fork_server import patient
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
 
@@ -26,8 +27,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.requires("haproxy", "nginx", "openss
 CLIENT, OTHER_CLIENT, BALANCER = "127.0.0.7", "127.0.0.8", "127.0.0.9"
 FRONTENDS = ("haproxy_http", "haproxy_v1", "haproxy_v2", "nginx")
 
+# `inter` is also the timeout of a health check, and one timeout can take the only server out of service.
 HAPROXY = """
+global
+  max-spread-checks 1ms
 defaults
+  default-server inter 60s fastinter 200ms downinter 200ms
   timeout connect 30s
   timeout client 60s
   timeout server 60s
@@ -37,7 +42,7 @@ listen http
   mode http
   bind 127.0.0.1:{haproxy_http}
   option forwardfor
-  server node {node} ssl verify none check inter 200ms
+  server node {node} ssl verify none check
 listen v1
   bind 127.0.0.1:{haproxy_v1}
   server node {node} send-proxy check check-ssl verify none
@@ -133,6 +138,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("lb")
 
     def trust_balancer(cluster: LocalCluster) -> None:
+        patient(cluster.nodes)
         for node in cluster.nodes:
             config = yaml.safe_load(node.config_file.read_text())
             config["api"] |= {
