@@ -7,15 +7,22 @@ from typing import Any
 
 import pytest
 from support.command import Holdfast
+from support.fork_server import patient
 from support.released import install
 from support.running import configured, eventually, running_cluster
+
+from holdfast.client.local import LocalCluster
 
 SECRET = "secret/data/billing/db"
 
 
 @pytest.mark.slow
 def test_a_search_covers_every_node_and_names_those_that_it_cannot(tmp_path: Path) -> None:
-    with running_cluster(3, configured(workers=1)) as running:
+    def prepare(cluster: LocalCluster) -> None:
+        configured(workers=1)(cluster)
+        patient(cluster.nodes)  # a read that is retried after an election would be audited twice
+
+    with running_cluster(3, prepare) as running:
         holdfast, nodes = Holdfast(running), running.cluster.nodes
         assert "holdfast audit enable file" in holdfast.run("audit search").err
         holdfast(f"audit enable file file_path={tmp_path}/{{node_id}}.log")

@@ -8,6 +8,7 @@ import pytest
 from botocore.exceptions import ClientError
 from support.aws_clients import POLICY, AwsAccount
 from support.command import Holdfast, holdfastd
+from support.fork_server import patient
 from support.running import Running, configure, eventually, running_cluster
 from support.vault_snapshots import Api
 
@@ -21,7 +22,8 @@ pytestmark = pytest.mark.slow
 DIGEST = {"digest": "a" * 64}
 
 
-def add_worker(cluster: LocalCluster) -> None:
+def prepare(cluster: LocalCluster) -> None:
+    patient(cluster.nodes)  # the requests are not retried
     for number, node in enumerate(cluster.nodes):
         configure(node, workers=int(number == 0))
 
@@ -51,7 +53,7 @@ def assert_not_served(running: Running, token: str, account: AwsAccount) -> None
 
 
 def test_an_incomplete_import_is_never_served() -> None:
-    with running_cluster(3, add_worker) as running, running.client() as importer:
+    with running_cluster(3, prepare) as running, running.client() as importer:
         holdfast, first, write = Holdfast(running), running.cluster.nodes[0], importer.logical.write
         write("sys/import/begin", DIGEST)
         write("sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})

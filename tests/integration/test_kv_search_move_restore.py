@@ -12,9 +12,11 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
+from support.fork_server import patient
 from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.key_results import NewShares
+from holdfast.client.local import LocalCluster
 from holdfast.client.snapshot_files import inspect
 from holdfast.server.snapshots.targets import name_of
 
@@ -28,7 +30,11 @@ def target(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def running(target: Path) -> Iterator[Running]:
-    with running_cluster(prepare=configured(snapshots={"target": str(target)})) as cluster:
+    def prepare(cluster: LocalCluster) -> None:
+        configured(snapshots={"target": str(target)})(cluster)
+        patient(cluster.nodes)  # only the leader has an uploaded snapshot
+
+    with running_cluster(prepare=prepare) as cluster:
         yield cluster
 
 

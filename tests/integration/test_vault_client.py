@@ -7,6 +7,7 @@ import hvac
 import pytest
 import requests
 from hvac import exceptions
+from support.fork_server import patient
 from support.hvac_clients import Once
 from support.running import eventually, eventually_passes, started_cluster
 
@@ -18,7 +19,7 @@ POLICY = 'path "secret/data/app/*" { capabilities = ["read"] }'
 @pytest.fixture(scope="module")
 def clients() -> Iterator[list[hvac.Client]]:
     """One for each node, with the root token of the keys that the first one made."""
-    with started_cluster() as cluster:
+    with started_cluster(prepare=lambda cluster: patient(cluster.nodes)) as cluster:
         session = requests.Session()
         session.auth, session.verify = Once(), str(cluster.ca_file.resolve())
         clients = [hvac.Client(url=f"https://{node.api_address}", session=session) for node in cluster.nodes]

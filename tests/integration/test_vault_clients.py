@@ -10,8 +10,11 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
+from support.fork_server import patient
 from support.prerequisites import require
 from support.running import started_cluster, with_leases
+
+from holdfast.client.local import LocalCluster
 
 ROOT = Path(__file__).parents[2]
 
@@ -26,7 +29,12 @@ def command_of(client: str) -> list[str]:
 @pytest.mark.parametrize("client", ["node-vault", "go"])
 def test_a_client_finds_everything_where_vault_has_it(client: str) -> None:
     command = command_of(client)
-    with started_cluster(prepare=with_leases) as cluster:
+
+    def prepare(cluster: LocalCluster) -> None:
+        with_leases(cluster)
+        patient(cluster.nodes)  # these clients may repeat a write after an election, or give up
+
+    with started_cluster(prepare=prepare) as cluster:
         addresses = " ".join(f"https://{node.api_address}" for node in cluster.nodes)
         environment = {**os.environ, "VAULT_ADDRS": addresses, "VAULT_CACERT": str(cluster.ca_file.resolve())}
         with subprocess.Popen(

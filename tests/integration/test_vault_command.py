@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import IO, Any
 
 import pytest
+from support.fork_server import patient
 from support.running import eventually, started_cluster, with_leases
 from support.vault_server import vault_command
 
@@ -72,7 +73,11 @@ class Vault:
 
 @pytest.fixture(scope="module")
 def vault(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Vault]:
-    with started_cluster(prepare=with_leases) as cluster:
+    def prepare(cluster: LocalCluster) -> None:
+        with_leases(cluster)
+        patient(cluster.nodes)  # these clients may repeat a write after an election, or give up
+
+    with started_cluster(prepare=prepare) as cluster:
         vault = Vault(cluster, tmp_path_factory.mktemp("home"))
         vault("status", code=2)
         vault("operator init -status", code=2)

@@ -33,6 +33,7 @@ listener "tcp" {{
 }}
 storage "raft" {{
   path = "data-{number}"
+  performance_multiplier = 8  # no election when a busy machine stalls the leader
   {joins}
 }}
 service_registration "kubernetes" {{}}
