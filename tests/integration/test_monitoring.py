@@ -123,8 +123,10 @@ def test_every_dashboard_query_returns_data(tmp_path: Path) -> None:
         text = primary.metrics(primary.cluster.nodes[0])
         assert "private-" not in text
         aliases = {family.name for family in text_string_to_metric_families(text) if family.name.startswith("vault_")}
-        assert query("vault_core_active * vault_core_unsealed") == [1]
-        assert query('vault_quota_rate_limit_violation{name="tight"} > 0')
+        # After a scrape that exceeds its interval, there is no data until the next scrape.
+        eventually(lambda: query("vault_core_active * vault_core_unsealed") == [1], "the node is active", every_s=0.5)
+        violations = 'vault_quota_rate_limit_violation{name="tight"} > 0'
+        eventually(lambda: query(violations), "the violation is counted", every_s=0.5)
         documentation = (ROOT / "docs/operations/monitoring.md").read_text()
         assert len(aliases) > 10
         assert [alias for alias in aliases if f"`{alias}`" not in documentation] == []

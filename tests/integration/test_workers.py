@@ -146,7 +146,8 @@ def test_each_worker_serves_secrets_itself_and_sees_the_writes_of_the_other(runn
         assert reader.get("shared") == writer.get("shared") == value
     main, *workers = (audited_paths(file).count("secret/data/shared") for file in audit_files(running))
     assert (main, workers) == (0, [60, 60])
-    assert running.metric(node, counted) == before + 80
+    # A scrape reports a worker's previous counts if the worker is slow to respond.
+    eventually(lambda: running.metric(node, counted) == before + 80, "exactly these reads are counted")
 
 
 def test_limits_lockouts_and_single_use_values_count_for_the_whole_node(connections) -> None:
@@ -193,7 +194,8 @@ def test_workers_follow_a_key_rotation_and_a_restore(running, node, connections,
 
 
 def test_the_workers_of_a_follower_read_current_data_and_forward_writes(running, node, connections) -> None:
-    connections[0].ok("POST", "sys/step-down")
+    # The leader abandons a transfer if its successor is slow.
+    eventually(lambda: connections[0].send("POST", "sys/step-down")[0] in (200, 204), "it steps down", every_s=0.2)
     leader = eventually(lambda: (leader := running.cluster.leader()) is not node and leader, "another node leads")
     try:
         with running.client(leader.api_address) as client:
