@@ -12,9 +12,10 @@ from support.running import eventually
 from support.vault_snapshots import Api, RaftVault
 
 MOUNT = "sql"
+_DISTANT_MONTH = (datetime.now(UTC).month + 5) % 12 + 1  # no rotation falls due during the tests
 STATIC_ROLES: dict[str, dict[str, Any]] = {
     "daily": {"rotation_period": "24h"},
-    "yearly": {"rotation_schedule": "0 3 1 1 *", "rotation_window": "2h"},
+    "yearly": {"rotation_schedule": f"0 3 1 {_DISTANT_MONTH} *", "rotation_window": "2h"},
     "edited": {"rotation_period": "24h"},
     "interrupted": {"rotation_period": "24h"},
 }
