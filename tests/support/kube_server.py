@@ -78,9 +78,9 @@ def kube_server(folder: Path) -> Iterator[KubeServer]:
         for number, command in enumerate(commands):
             log = stack.enter_context((folder / f"{number}.log").open("wb"))
             process = subprocess.Popen(command, stdout=log, stderr=log, cwd=folder)
-            stack.callback(process.wait, 60)
-            stack.callback(process.terminate)
-        certificate, end = folder / "certs/apiserver.crt", time.monotonic() + 120
+            stack.callback(process.wait)
+            stack.callback(process.kill)  # a graceful shutdown of the API server may take a minute
+        certificate, end = folder / "certs/apiserver.crt", time.monotonic() + 240
         while True:
             assert process.poll() is None, (folder / "1.log").read_text()[-2000:]
             assert time.monotonic() < end, "the API server does not answer"

@@ -78,7 +78,7 @@ def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
             process = subprocess.Popen(command, env=environment, cwd=folder, stdout=log, stderr=log)
             stack.callback(process.wait, 60)
             stack.callback(process.terminate)
-        server, end = RabbitMq(f"http://127.0.0.1:{web}"), time.monotonic() + 120
+        server, end = RabbitMq(f"http://127.0.0.1:{web}"), time.monotonic() + 240
         while True:
             try:
                 server.ask("whoami")
