@@ -104,6 +104,9 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     version: changes when the secondary has to compare its data with the primary's; if empty, it has to after every
         change of the rules.
     base, added: the id of the set of replicated keys before this version, and the prefixes that this version adds.
+    removed: digests of the prefixes in `named` whose mount or namespace was removed, oldest first. A snapshot can
+        bring its data back.
+    removed_overflowed: whether older entries of `removed` were dropped.
     """
 
     allow: bool = False
@@ -114,6 +117,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     version: bytes = b""
     base: bytes | None = None
     added: tuple[bytes, ...] = ()
+    removed: tuple[bytes, ...] = ()
+    removed_overflowed: bool = False
 
     @property
     def active(self) -> bool:

@@ -25,6 +25,7 @@ from holdfast.engines.kv.bulk import (
     unlistable_folder,
     walk_as_caller,
 )
+from holdfast.engines.kv.confinement import CheckReplication
 from holdfast.engines.kv.fields import Timestamp
 from holdfast.engines.kv.folder_walk import Cursor
 from holdfast.engines.kv.records import read_settings
@@ -69,8 +70,9 @@ _WITHOUT_SNAPSHOT = "no snapshot in use has this mount, so secrets whose metadat
 class RestoreHandler:
     """The handler of `sys/kv/restore`."""
 
-    def __init__(self, snapshots: Snapshots) -> None:
+    def __init__(self, snapshots: Snapshots, check_replication: CheckReplication) -> None:
         self._snapshots = snapshots
+        self._check_replication = check_replication
 
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (a handler)
         """Restore one page of secrets."""
@@ -80,7 +82,9 @@ class RestoreHandler:
         if ctx.data["at"] > ctx.now + _CLOCK_SKEW:
             raise InvalidArgument("at is in the future: check the time zone", field="at")
         today = await delegate.mounts()
-        sources = Sources(self._snapshots, choice, at=ctx.data["at"], scope=ctx.scope, path=path, today=today)
+        sources = Sources(
+            self._snapshots, choice, self._check_replication, at=ctx.data["at"], scope=ctx.scope, path=path, today=today
+        )
         with closing(sources), delegate.attempt() as discard:
             response = await _Restore(ctx, delegate, sources, path).page()
             if ctx.data["preview"]:
@@ -206,14 +210,16 @@ class _Restore:
         source, delegate = sources[0], self._delegate
         path = source.mount.path
         await (await delegate.authorize(Operation.UPDATE, f"sys/mounts/{path[:-1]}", _mount_parameters(source))).run()
+        entry = (await delegate.mounts()).mounts[path]
+        mount = KvMount(path, entry, delegate.view(entry.records(self._ctx.scope)))
+        self._sources.check_destination(source, mount)
         with reading_snapshot():
             config = await _config_parameters(source.mount)
             if await source.mount.view.list("rotators", limit=1):
                 self._warnings.append("the mount's rotators are not restored: configure them again")
         if config:
             await (await delegate.authorize(Operation.UPDATE, f"{path}config", config)).run()
-        entry = (await delegate.mounts()).mounts[path]
-        return KvMount(path, entry, delegate.view(entry.records(self._ctx.scope)))
+        return mount
 
 
 async def _following(names: list[str], start: Cursor) -> AsyncGenerator[Cursor, None]:

@@ -268,20 +268,11 @@ class SecretRestore:
         read = await authorize(delegate, Operation.READ, mount, "data", name, selector)
         if value.source is None:
             return await read_content(read.ctx, read.view, value.secret, value.number)
-        self._check_mount(value.source.mount)
+        self._sources.check_destination(value.source, mount)
         with reading_snapshot():
             if not is_same:
                 await check_policy(read.ctx, value.source.mount.view, value.secret)
             return await read_content(read.ctx, value.source.mount.view, value.secret, value.number)
-
-    def _check_mount(self, earlier: KvMount) -> None:
-        """Raise FailedPrecondition if the mount was replaced by one that lacks a restriction of the earlier one."""
-        if earlier.entry.local and not self._mount.entry.local:
-            raise FailedPrecondition("the mount in the snapshot is local: restore it into a local mount")
-        if earlier.versioned and not self._mount.versioned:
-            raise FailedPrecondition(
-                "the mount in the snapshot is versioned: run `holdfast kv enable-versioning` first"
-            )
 
     async def _current_content(self, today: Secret) -> Content | None:
         if today.versions[today.current].attributes.disabled:

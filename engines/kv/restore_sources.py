@@ -8,7 +8,9 @@ from datetime import datetime
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable
 from holdfast.engines.kv.bulk import KvMount, NotReady, lookup_kv_mount
+from holdfast.engines.kv.confinement import CheckReplication, check_confinement
 from holdfast.engines.kv.snapshots import Snapshot, Snapshots, reading_snapshot
+from holdfast.proto.errors import FailedPrecondition
 
 AUTO, NONE = "auto", "none"
 
@@ -34,10 +36,19 @@ class Sources:
     """
 
     def __init__(
-        self, snapshots: Snapshots, choice: str, *, at: datetime, scope: Scope, path: str, today: MountTable
+        self,
+        snapshots: Snapshots,
+        choice: str,
+        check_replication: CheckReplication,
+        *,
+        at: datetime,
+        scope: Scope,
+        path: str,
+        today: MountTable,
     ) -> None:
         self._snapshots = snapshots
         self._choice = choice
+        self._check_replication = check_replication
         self._at = at
         self._scope = scope
         self._path = path
@@ -66,6 +77,14 @@ class Sources:
     async def all(self) -> list[Source]:
         """Return the sources that exist, the earlier one first."""
         return [source for index in range(SOURCES) if (source := await self.get(index)) is not None]
+
+    def check_destination(self, source: Source, mount: KvMount) -> None:
+        """Raise FailedPrecondition if a source's mount was replaced by one that lacks one of its restrictions."""
+        check_confinement(self._check_replication, self._scope, source.mount, mount, is_disabled=True)
+        if source.mount.versioned and not mount.versioned:
+            raise FailedPrecondition(
+                "the mount in the snapshot is versioned: run `holdfast kv enable-versioning` first"
+            )
 
     def close(self) -> None:
         """Close the snapshots."""

@@ -10,9 +10,10 @@ from collections.abc import Mapping, Sequence
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import Field, Handler, Operation, OperationSpec, PathSpec
+from holdfast.engines.kv.confinement import CheckReplication
 from holdfast.engines.kv.restore import RESTORE, RestoreHandler
 from holdfast.engines.kv.snapshots import Snapshots
-from holdfast.engines.kv.transfer import TRANSFER, CheckReplication, TransferHandler
+from holdfast.engines.kv.transfer import TRANSFER, TransferHandler
 
 
 def kv_mounts(snapshots: Snapshots, check_replication: CheckReplication) -> Sequence[SystemMount]:
@@ -34,7 +35,7 @@ def kv_mounts(snapshots: Snapshots, check_replication: CheckReplication) -> Sequ
         ),
         _path(
             "restore",
-            RestoreHandler(snapshots),
+            RestoreHandler(snapshots, check_replication),
             RESTORE,
             "Restore a KV secret, folder or mount to an earlier time, by writing new versions.",
             "Point-in-time restore. Needs the rights to read and write each secret, and sudo to use snapshots.",

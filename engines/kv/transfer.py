@@ -7,7 +7,7 @@ for a move, delete it at the source. The records are then written directly, whic
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Mapping
 from typing import Any
 
 from msgspec.structs import replace
@@ -29,6 +29,7 @@ from holdfast.engines.kv.bulk import (
     unlistable_folder,
     walk_as_caller,
 )
+from holdfast.engines.kv.confinement import CheckReplication, check_confinement
 from holdfast.engines.kv.contents import Content
 from holdfast.engines.kv.folder_walk import Cursor
 from holdfast.engines.kv.last_access import copy_access_date
@@ -63,9 +64,6 @@ TRANSFER: Mapping[str, Field] = {
     ),
     **PAGE,
 }
-
-CheckReplication = Callable[[str, str], None]
-"""Raises FailedPrecondition if a cluster may receive the second storage prefix although it is denied the first."""
 
 
 class TransferHandler:
@@ -103,12 +101,7 @@ class TransferHandler:
                 "the destination is a KV version 1 mount, which cannot store history and metadata: run `holdfast kv"
                 " enable-versioning` on it first"
             )
-        if source.entry.local and not destination.entry.local:
-            raise FailedPrecondition(
-                "the source is a local mount, whose secrets must stay in this cluster: choose a local destination"
-            )
-        if not source.entry.local:
-            self._check_replication(source.entry.records(ctx.scope), destination.entry.records(ctx.scope))
+        check_confinement(self._check_replication, ctx.scope, source, destination, is_disabled=False)
         old, new = await read_settings(source.view), await read_settings(destination.view)
         is_protected = new.purge_protection and new.recovery_window_s >= old.recovery_window_s
         if self._moves and old.purge_protection and not is_protected:

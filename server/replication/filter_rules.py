@@ -27,6 +27,9 @@ ENTRIES_MAX = 1000
 """The maximum number of namespaces, and of mounts in one namespace, while a filter is set. Each change to a table also
 recomputes and rewrites every filter, which has a rule for each mount and namespace that it sends."""
 
+REMOVED_MAX = 1000
+"""The number of removed mounts and namespaces that a deny filter remembers."""
+
 _TARGETS_PER_TURN = 200
 
 
@@ -143,13 +146,20 @@ def excluded_targets(chosen: Filter, layout: Layout) -> list[Target]:
     return [target for target in layout.targets if not is_sent(target)]
 
 
+def sends(chosen: Filter, path: str, prefix: bytes) -> bool:
+    """Return whether a paths filter selects a replicated mount, which its rules need not know yet or any more."""
+    if chosen.allow:
+        return prefix.startswith(chosen.named)
+    return not (prefix.startswith(chosen.named) or path.startswith(chosen.paths) or _digest(prefix) in chosen.removed)
+
+
 def replace_filter(old: Filter, wanted: Filter, layout: Layout) -> Filter:
     """Return the paths filter `wanted` with its storage key prefix rules computed, to be stored in place of `old`."""
     if not wanted.active:
         return _with_change(Filter(), old, layout) if old.active else old
     if (wanted.allow, {*wanted.named}, {*wanted.paths}) == (old.allow, {*old.named}, {*old.paths}):
         return update_filter(old, layout)
-    return _with_new_version(_with_rules(wanted, layout), old, layout)
+    return _with_new_version(_with_rules(_with_removed(wanted, old, layout), layout), old, layout)
 
 
 def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (), prune: bool = False) -> Filter:
@@ -166,9 +176,13 @@ def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (),
         return _with_new_version(_with_rules(replace(old, paths=paths), layout), old, layout) if paths else old
     new = old
     if not old.allow:
-        named = set(old.named)
-        denied = (target for target in layout.targets if target.prefix in named or target.path in old.paths)
-        new = replace(old, named=tuple(target.prefix for target in denied))
+        named, removed = set(old.named), set(old.removed)
+        denied = (
+            target.prefix
+            for target in layout.targets
+            if target.prefix in named or target.path in old.paths or (removed and _digest(target.prefix) in removed)
+        )
+        new = _with_removed(replace(old, named=tuple(denied)), old, layout)
     new = _with_rules(new, layout)
     known = {
         layout.namespace_container,
@@ -189,6 +203,21 @@ def update_filter(old: Filter, layout: Layout, *, empty: Collection[bytes] = (),
     ):
         return _with_new_version(new, old, layout)
     return replace(new, version=before.name)
+
+
+def _with_removed(new: Filter, old: Filter, layout: Layout) -> Filter:
+    """Return the paths filter `new`, remembering what `old` denied that does not exist now."""
+    existing = {target.prefix for target in layout.targets}
+    just_removed = () if old.allow else (_digest(prefix) for prefix in old.named if prefix not in existing)
+    removed = dict.fromkeys((*old.removed, *just_removed))
+    for prefix in existing if removed else ():  # a restore of the cluster brings mounts back
+        removed.pop(_digest(prefix), None)
+    overflowed = old.removed_overflowed or len(removed) > REMOVED_MAX
+    return replace(new, removed=tuple(removed)[-REMOVED_MAX:], removed_overflowed=overflowed)
+
+
+def _digest(prefix: bytes) -> bytes:
+    return hashlib.blake2b(prefix, digest_size=8).digest()
 
 
 def _with_rules(chosen: Filter, layout: Layout) -> Filter:

@@ -10,12 +10,13 @@ from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, Mode, ReplicationState, encode
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, ReplicationState, encode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
+from holdfast.engines.kv.confinement import MountLocation
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.replication.filter_rules import (
     Layout,
@@ -23,6 +24,7 @@ from holdfast.server.replication.filter_rules import (
     excluded_targets,
     load_layout,
     replace_filter,
+    sends,
     update_filter,
 )
 from holdfast.storage.barrier import Barrier
@@ -31,6 +33,15 @@ from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 EVERY_S = 2.0
+
+_SOURCE_WITHHELD = (
+    "a replication filter withholds the source mount from a secondary that receives the destination mount: choose"
+    " another destination, or change the filter"
+)
+_DISABLED_SOURCE_WITHHELD = (
+    "a replication filter may have withheld the disabled mount from a secondary that would receive the restored"
+    " secrets: enable an empty KV mount at the path, exclude it in that secondary's paths filter, and restore again"
+)
 
 
 class PathFilters:
@@ -99,23 +110,20 @@ class PathFilters:
             if extent_of(secondary.mode, secondary.filter).has(prefix)
         ]
 
-    def check_transfer(self, source: str, destination: str) -> None:
-        """Raise FailedPrecondition if copying data from one mount to another could send it past a filter.
-
-        source, destination: the storage prefixes of the mounts.
-        """
-        state_tracker, barrier = self._replication.state_tracker, self._barrier()
+    def check_transfer(self, source: MountLocation, destination: MountLocation) -> None:
+        """Raise FailedPrecondition if copying data from a replicated mount to another could send it past a filter."""
+        state_tracker, physical = self._replication.state_tracker, self._barrier().physical
         if state_tracker.secondary:  # it does not enforce the filters, and commits local data separately
             raise FailedPrecondition(
-                "a secondary cannot copy or move secrets between mounts: send the request to the primary"
+                "a secondary cannot copy or move secrets between mounts, or restore a disabled replicated mount: send"
+                " the request to the primary"
             )
-        for paths_filter in state_tracker.filters.values():
-            extent = extent_of(Mode.PERFORMANCE, paths_filter)
-            if extent.has(barrier.physical(destination)) and not extent.has(barrier.physical(source)):
-                raise FailedPrecondition(
-                    "a replication filter withholds the source mount from a secondary that receives the destination"
-                    " mount: choose another destination, or change the filter"
-                )
+        for chosen in state_tracker.filters.values():
+            if destination.is_local or not sends(chosen, destination.path, physical(destination.prefix)):
+                continue
+            may_be_forgotten = source.is_disabled and chosen.removed_overflowed
+            if may_be_forgotten or not sends(chosen, source.path, physical(source.prefix)):
+                raise FailedPrecondition(_DISABLED_SOURCE_WITHHELD if source.is_disabled else _SOURCE_WITHHELD)
 
     async def step(self) -> float:
         """Update the paths filters after mounts or namespaces changed other than by a write, such as by a restore.

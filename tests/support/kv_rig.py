@@ -13,6 +13,7 @@ from support.snapshot_files import file_of, metadata_of
 
 from holdfast.cluster.snapshot.restore import Head
 from holdfast.core.audit import AuditBroker
+from holdfast.engines.kv.confinement import CheckReplication
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound
@@ -36,6 +37,28 @@ class SavedSnapshots:
         self.saved: dict[str, tuple[datetime, Callable[[], OpenSnapshot]]] = {}
         self.loading = 0
 
+    def save(
+        self,
+        node: CoreNode,
+        records: list[tuple[bytes, bytes]],
+        level: FeatureLevel = NEWEST_LEVEL,
+        *,
+        is_foreign: bool = False,
+    ) -> str:
+        """Save a node's sorted records as a scheduled snapshot, and return its name."""
+        node.time += 1
+        created = datetime.fromtimestamp(node.time, UTC)
+        with tempfile.NamedTemporaryFile() as file:
+            Path(file.name).write_bytes(file_of(records, per_block=7))
+            head = Head(metadata_of(records, created=created.isoformat()), with_level(b"\x01", level), b"")
+            loaded = LoadedFile(head, IndexedFile(Path(file.name)))
+        keys, name = node.open_barrier().keyring.export_data_keys(), f"snapshot-{len(self.saved) + 1}"
+        self.saved[name] = (
+            created,
+            lambda: OpenSnapshot(loaded, Keyring.from_data_keys(keys), node.runtime, is_foreign=is_foreign),
+        )
+        return name
+
     async def around(self, at: datetime) -> tuple[str, str]:
         before = [name for name, (created, _) in self.saved.items() if created <= at]
         after = [name for name in self.saved if name not in before]
@@ -54,7 +77,7 @@ class KvRig:
     Every request advances the clock by a second.
     """
 
-    def __init__(self, check_replication: Callable[[str, str], None] = lambda *_: None) -> None:
+    def __init__(self, check_replication: CheckReplication = lambda *_: None) -> None:
         self.snapshots = SavedSnapshots()
         self.audit = Recording()
         self.node = CoreNode(
@@ -117,16 +140,5 @@ class KvRig:
 
     def snapshot(self, level: FeatureLevel = NEWEST_LEVEL, *, without: bytes = b"", is_foreign: bool = False) -> str:
         """Save a scheduled snapshot, and return its name. without: the key of a record to leave out."""
-        self.node.time += 1
-        created = datetime.fromtimestamp(self.node.time, UTC)
         records = sorted((key, record.value) for key, record in self.node.consensus.records.items() if key != without)
-        with tempfile.NamedTemporaryFile() as file:
-            Path(file.name).write_bytes(file_of(records, per_block=7))
-            head = Head(metadata_of(records, created=created.isoformat()), with_level(b"\x01", level), b"")
-            loaded = LoadedFile(head, IndexedFile(Path(file.name)))
-        keys, name = self.node.barrier.keyring.export_data_keys(), f"snapshot-{len(self.snapshots.saved) + 1}"
-        self.snapshots.saved[name] = (
-            created,
-            lambda: OpenSnapshot(loaded, Keyring.from_data_keys(keys), self.node.runtime, is_foreign=is_foreign),
-        )
-        return name
+        return self.snapshots.save(self.node, records, level, is_foreign=is_foreign)

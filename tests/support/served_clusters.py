@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from typing import Any, Self
 
 from support.core_node import CoreNode
 from support.keyed_clusters import KeyedCluster
+from support.kv_rig import SavedSnapshots
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.plugin import Engine
+from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.metrics import Metrics
@@ -25,10 +28,16 @@ class ServedCluster(CoreNode):
         self.cluster, self.replication = cluster, cluster.parts["a"]
         consensus: Any = InstrumentedConsensus(cluster.raft, Metrics(version="test"), cluster.runtime("a"))
         consensus.node_id, consensus.propose_remotely = "a", self._propose
-        super().__init__(consensus, engines=engines, check_side_effects=self.replication.fence.check_side_effects)
+        self.filters = PathFilters(self.replication, consensus, self.open_barrier)
+        self.snapshots = SavedSnapshots()
+        super().__init__(
+            consensus,
+            engines=engines,
+            system=kv_mounts(self.snapshots, self.filters.check_transfer),
+            check_side_effects=self.replication.fence.check_side_effects,
+        )
         consensus.check, consensus.check_read = self.replication.check, self.replication.check_read
         self.core.stop_serving(self.replication.check_serving, self.replication.check_whole)
-        self.filters = PathFilters(self.replication, consensus, self.open_barrier)
         self.replication.amend_filters = self.filters.amend
 
     def open_barrier(self) -> Barrier:
@@ -43,6 +52,13 @@ class ServedCluster(CoreNode):
         self.token = await self.core.bootstrap(txn)
         await self.consensus.propose(txn.batch(), timeout_s=10)
         return self
+
+    def snapshot(self) -> str:
+        """Save a snapshot for `sys/kv/restore`, and return a time just after it."""
+        state = self.cluster.raft.state
+        self.snapshots.save(self, [(key, state.get(key).value) for key, _ in state.stored_after(b"")])
+        self.time += 2
+        return datetime.fromtimestamp(self.time - 1, UTC).isoformat()
 
     async def enable_kv(self, *mounts: str) -> None:
         """Enable KV engines, each with one secret named `x`. mounts: paths from the root namespace."""

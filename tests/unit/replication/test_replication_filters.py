@@ -14,8 +14,6 @@ from support.two_clusters import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode
-from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import mount_table
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from holdfast.server.replication.filter_rules import load_layout
 from holdfast.storage.keys import successor
@@ -43,6 +41,14 @@ class Sites:
         await self.rome.cluster.catch_up(self.london.cluster)
         prefixes = await self.prefixes()
         return {path for path, prefix in prefixes.items() if path.endswith("kv/") and self.stored_at_rome(prefix)}
+
+    async def move_mount(self, old: str, new: str) -> None:
+        await self.london.ask("update", "sys/remount", {"from": old, "to": new})
+
+    async def restore(self, path: str, at: str, **more: Any) -> list[str]:
+        """Restore a mount at london, and return the error or else the action for each secret."""
+        page = await self.london.ask("update", "sys/kv/restore", {"path": path, "at": at}, **more)
+        return [result["error"] or result["action"] for result in page["results"]]
 
     async def set_filter(self, *paths: str, allow: bool = False) -> None:
         await self.london.filters.set("rome", paths, allow=allow)
@@ -91,15 +97,104 @@ async def test_a_filter_sends_what_it_says_with_everything_in_a_namespace() -> N
 @virtual
 async def test_secrets_cannot_be_transferred_out_of_a_filtered_mount() -> None:
     async with sites() as both:
-        table = await mount_table(Transaction(both.london.consensus, both.london.open_barrier()), ROOT)
-        denied, sent = (table.mounts[path].records(ROOT) for path in ("kv/", "x-kv/"))
-        both.london.filters.check_transfer(denied, sent)
-        await both.set_filter("kv")
-        both.london.filters.check_transfer(sent, denied)
-        with pytest.raises(FailedPrecondition, match="replication filter"):
-            both.london.filters.check_transfer(denied, sent)
+        london = both.london
+
+        async def copy(source: str, destination: str, at: ServedCluster = london) -> None:
+            await at.ask("update", "sys/kv/copy", {"source": source, "destination": destination})
+
+        await copy("kv/x", "x-kv/unfiltered")
+        await london.ask("update", "sys/mounts/here", {**KV, "local": True})
+        for allow, path in ((False, "kv"), (True, "x-kv")):
+            await both.set_filter(path, allow=allow)
+            await copy("x-kv/x", f"kv/{path}")
+            await copy("kv/x", f"here/{path}")
+            with pytest.raises(FailedPrecondition, match="replication filter"):
+                await copy("kv/x", "x-kv/y")
         with pytest.raises(FailedPrecondition, match="to the primary"):
-            both.rome.filters.check_transfer(sent, denied)
+            await copy("x-kv/x", "kv/y", both.rome)
+        await both.set_filter("kv")
+        london.replication.amend_filters = None  # as after a restore: the rules withhold a new mount only for now
+        await london.enable_kv("new-kv")
+        with pytest.raises(FailedPrecondition, match="replication filter"):
+            await copy("kv/x", "new-kv/y")
+
+
+@virtual
+async def test_a_denied_mount_is_restored_only_into_a_mount_that_is_withheld() -> None:
+    async with sites() as both:
+        london = both.london
+        before_the_moves = london.snapshot()
+        await both.move_mount("x-kv", "late-kv")
+        await both.set_filter("kv", "late-kv")
+        await both.move_mount("kv", "moved-kv")
+        at = london.snapshot()
+        for mount in ("moved-kv", "late-kv"):
+            await london.ask("delete", f"sys/mounts/{mount}")
+        await settled(london.housekeeper())
+        await both.set_filter("kv", "late-kv", "c")
+        for path, time in (("moved-kv/", at), ("x-kv/", before_the_moves)):
+            with pytest.raises(FailedPrecondition, match="withheld the disabled mount"):
+                await both.restore(path, time)
+        assert await both.restore("late-kv/", at) == ["write"]
+        await london.ask("update", "sys/mounts/moved-kv", KV)
+        assert "withheld the disabled mount" in (await both.restore("moved-kv/", at))[0]
+        await both.set_filter("late-kv", "moved-kv", "c")
+        assert await both.restore("moved-kv/", at) == ["write"]
+        assert await both.received() == {"a/kv/", "a/x-kv/", "a/b/kv/"}
+
+
+@virtual
+async def test_a_mount_that_was_not_allowed_is_not_restored_into_an_allowed_one() -> None:
+    async with sites() as both:
+        london = both.london
+        at = london.snapshot()
+        for path in ("sys/mounts/kv", "sys/mounts/x-kv", "a/sys/mounts/kv"):
+            await london.ask("delete", path)
+        await london.ask("update", "sys/mounts/new-kv", KV)
+        await both.set_filter("new-kv", "a", allow=True)
+        await both.move_mount("new-kv", "kv")
+        assert "withheld the disabled mount" in (await both.restore("kv/", at))[0]
+        assert await both.restore("x-kv/", at) == await both.restore("kv/", at, namespace="a") == ["write"]
+        assert await both.received() == {"a/kv/", "a/x-kv/", "a/b/kv/"}
+
+
+@virtual
+async def test_a_disabled_mount_is_restored_past_a_filter_only_if_it_was_certainly_sent() -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("holdfast.server.replication.filter_rules.REMOVED_MAX", 1)
+        async with sites() as both:
+            london = both.london
+            await both.set_filter("kv", "c/kv")
+            at = london.snapshot()
+            for path in ("sys/mounts/kv", "sys/mounts/x-kv"):
+                await london.ask("delete", path)
+            await both.received()
+            both.rome.snapshots.saved, both.rome.time = london.snapshots.saved, london.time
+            with pytest.raises(FailedPrecondition, match="to the primary"):
+                await both.rome.ask("update", "sys/kv/restore", {"path": "x-kv/", "at": at})
+            assert await both.restore("x-kv/", at) == ["write"]
+            assert "x-kv/" in await both.received()
+            for path in ("c/sys/mounts/kv", "sys/mounts/x-kv"):
+                await london.ask("delete", path)
+            with pytest.raises(FailedPrecondition, match="may have withheld"):
+                await both.restore("x-kv/", at)
+
+
+@virtual
+async def test_a_denied_mount_that_a_restore_of_the_cluster_brings_back_is_denied_again() -> None:
+    async with sites() as both:
+        london = both.london
+        await both.set_filter("kv")
+        await both.move_mount("kv", "moved-kv")
+        table = await Transaction(london.consensus, london.open_barrier()).get("shared/core/mounts")
+        assert table is not None
+        await london.ask("delete", "sys/mounts/moved-kv")
+        await london.filters.step()
+        txn = Transaction(london.consensus, london.open_barrier())
+        txn.put("shared/core/mounts", table)  # its records have not been collected
+        await london.consensus.propose(txn.batch(), timeout_s=10)
+        await london.filters.step()
+        assert await both.received() == set(MOUNTS) - {"kv/"}
 
 
 @virtual
