@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
 from typing import Any, TypeVar
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.output import plain, table
+from holdfast.client.cli.output import plain, table, timestamp
+from holdfast.client.cli.times import FORMS, parse_time
+from holdfast.common.times import parse_ago
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -22,10 +25,21 @@ _OUTCOMES = ("success", "denied", "error")
 
 def period_options(default: str) -> Callable[[F], F]:
     """Add the options -start and -end to a command. default: the length of the period if -start is omitted."""
-    form = "an RFC 3339 time, or a duration before now such as 2h"
-    start = click.option("--start", metavar="TIME", help=f"Start of the period: {form}.  [default: {default}]")
-    end = click.option("--end", metavar="TIME", help=f"End of the period: {form}.  [default: now]")
+    start = click.option(
+        "--start", metavar="TIME", callback=_to_api_time, help=f"Start of the period: {FORMS}.  [default: {default}]"
+    )
+    end = click.option(
+        "--end", metavar="TIME", callback=_to_api_time, help="End of the period, in the same forms.  [default: now]"
+    )
     return lambda command: start(end(command))
+
+
+def _to_api_time(_context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+    """Resolve a time in this machine's zone. A duration is left to the node, whose clock dates the audit log."""
+    if not text:
+        return None
+    moment = parse_time(text, datetime.now(UTC), field=f"-{option.name}")
+    return timestamp(moment) if parse_ago(text) is None else text
 
 
 def query_cluster(app: App, path: str, parameters: Mapping[str, Any]) -> dict[str, Any]:

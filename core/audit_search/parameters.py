@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
-from typing import Any, ClassVar
+from datetime import timedelta
+from typing import Any
 
 import msgspec
 
-from holdfast.common.durations import parse_seconds
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
 from holdfast.core.audit_search.messages import HASH_PREFIX, Group, Query, Result, format_time
-from holdfast.core.plugin import Duration, Field, HandlerContext, Text
-from holdfast.core.plugin.fields import DURATION_S_MAX
+from holdfast.core.plugin import Duration, Field, HandlerContext
+from holdfast.core.plugin.moments import Moment, read_moment
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
@@ -26,31 +24,6 @@ TIMEOUT = Duration(
     maximum=TIMEOUT_S_MAX,
     exact=True,
 )
-
-
-@dataclass(frozen=True, kw_only=True)
-class Moment(Text):
-    """An RFC 3339 time, parsed to a datetime, or a duration before now, parsed to a timedelta; None if omitted."""
-
-    default: Any = None
-    bytes_max: int = 64
-    kind: ClassVar[str] = "time"
-
-    def read(self, value: Any, name: str) -> Any:
-        text = super().read(value, name)
-        if not text:
-            return None
-        if (seconds := parse_seconds(text, bare=False)) is not None and seconds <= DURATION_S_MAX:
-            return timedelta(seconds=float(seconds))
-        try:
-            moment = datetime.fromisoformat(text)
-            if moment.tzinfo is not None and 1000 < moment.year < 9000:
-                return moment.astimezone(UTC)
-        except ValueError:
-            pass
-        raise InvalidArgument(
-            f'{name} must be a time such as "2026-03-22T02:24:06Z", or a duration before now such as "24h"', field=name
-        )
 
 
 def period_fields(default_hours: int) -> Mapping[str, Field]:
@@ -66,12 +39,8 @@ def period_fields(default_hours: int) -> Mapping[str, Field]:
 
 def requested_period(ctx: HandlerContext, default_hours: int) -> tuple[str, str]:
     """Return the start and the end of the requested period. Raises InvalidArgument if the period is empty."""
-
-    def resolve(value: datetime | timedelta) -> datetime:
-        return ctx.now - value if isinstance(value, timedelta) else value
-
-    end = ctx.now if ctx.data["end"] is None else resolve(ctx.data["end"])
-    start = end - timedelta(hours=default_hours) if ctx.data["start"] is None else resolve(ctx.data["start"])
+    end = read_moment(ctx.data, "end", ctx.now) if ctx.data["end"] else ctx.now
+    start = read_moment(ctx.data, "start", ctx.now) if ctx.data["start"] else end - timedelta(hours=default_hours)
     if start >= end:
         raise InvalidArgument("start must be before end", field="start")
     return format_time(start), format_time(end)

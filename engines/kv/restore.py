@@ -7,9 +7,13 @@ from contextlib import closing
 from datetime import timedelta
 from typing import Any
 
+from msgspec.structs import replace
+
+from holdfast.common.times import InvalidTime, parse_time
 from holdfast.core.mounts import tuning
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Operation, Response, StorageView, Text
 from holdfast.core.plugin.delegation import Delegate
+from holdfast.core.plugin.moments import Moment, read_moment
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.bulk import (
     PAGE,
@@ -26,7 +30,6 @@ from holdfast.engines.kv.bulk import (
     walk_as_caller,
 )
 from holdfast.engines.kv.confinement import CheckReplication
-from holdfast.engines.kv.fields import Timestamp
 from holdfast.engines.kv.folder_walk import Cursor
 from holdfast.engines.kv.records import read_settings
 from holdfast.engines.kv.restore_secret import SecretRestore, failed_result
@@ -40,7 +43,7 @@ RESTORE: Mapping[str, Field] = {
     "path": Text(
         'The path of a secret, including its mount, or of a folder or mount if it ends in "/".', required=True
     ),
-    "at": Timestamp("The time to restore, in RFC 3339 with a time zone.", required=True),
+    "at": Moment("The time to restore: a time with a zone, or a duration before now.", required=True),
     "cas": Object(
         "Check-and-set: restore only these secrets, each only if it is at this version. The keys and values are `path`"
         " and `current_version` from a preview.",
@@ -79,6 +82,7 @@ class RestoreHandler:
         delegate = ctx.delegate
         assert delegate is not None, "the operation declares `delegates`"
         path, choice = parse_path(ctx, "path"), _choose_snapshot(ctx)
+        ctx = _with_fixed_time(ctx)
         if ctx.data["at"] > ctx.now + _CLOCK_SKEW:
             raise InvalidArgument("at is in the future: check the time zone", field="at")
         today = await delegate.mounts()
@@ -90,6 +94,21 @@ class RestoreHandler:
             if ctx.data["preview"]:
                 discard()
         return response
+
+
+def _with_fixed_time(ctx: HandlerContext) -> HandlerContext:
+    """Return the context with `at` parsed, and with the time of the first page removed from `after`.
+
+    `next` carries that time, because a relative `at` would name a later one on each page.
+    """
+    at, after = read_moment(ctx.data, "at", ctx.now), ctx.data["after"]
+    if after:
+        first, _, after = after.partition(" ")
+        try:
+            at = parse_time(first, ctx.now)
+        except InvalidTime:
+            raise InvalidArgument("after must be the value of next in the previous response", field="after") from None
+    return replace(ctx, data={**ctx.data, "at": at, "after": after})
 
 
 def _choose_snapshot(ctx: HandlerContext) -> str:
@@ -135,7 +154,7 @@ class _Restore:
             "results": page.results,
             "enables_mount": enables_mount,
             "loading": page.waiting,
-            "next": page.next,
+            "next": page.next and f"{rfc3339(ctx.data['at'])} {page.next}",
         }
         return Response(data=data, warnings=tuple(self._warnings))
 

@@ -14,7 +14,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.errors import Declined
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option
 from holdfast.client.cli.output import Format, plain, table, timestamp
-from holdfast.client.cli.times import parse_time
+from holdfast.client.cli.times import FORMS, parse_time
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:
@@ -46,12 +46,7 @@ class _Report:
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.argument("path", shell_complete=completers.kv_paths)
-@click.option(
-    "--at",
-    required=True,
-    metavar="TIME",
-    help='The time to restore: 2026-03-22T14:05:00Z, "2026-03-22 14:05 Europe/Paris", 14:05 (local), "2h ago".',
-)
+@click.option("--at", required=True, metavar="TIME", help=f"The time to restore: {FORMS}.")
 @preview_option
 @click.option("--prune", is_flag=True, help="Confirm that new versions may push old ones beyond max_versions.")
 @click.option("--keep-newer", is_flag=True, help="Do not soft-delete the secrets that had no value at that time.")

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from holdfast.client.cli.audit_search import search
 from holdfast.client.cli.times import parse_time
 from holdfast.client.local_errors import LocalError
 
@@ -38,6 +39,9 @@ def in_new_york() -> Iterator[None]:
         "2h ago",
         "1h 60m ago",
         "-2h",
+        "120m",
+        "2 hours ago",
+        "1 hr 60 mins ago",
         "@1774184700",
     ],
 )
@@ -46,11 +50,22 @@ def test_the_usual_forms_name_the_same_time(text: str) -> None:
 
 
 @pytest.mark.parametrize(
+    ("text", "sent"), [("1h ago", "1h ago"), ("90m", "90m"), ("2026-03-22 09:05", "2026-03-22T13:05:00Z")]
+)
+def test_a_search_sends_a_local_time_with_its_zone_and_a_duration_unchanged(text: str, sent: str) -> None:
+    parameters = search.make_context("search", [f"--start={text}", f"--end={text}"]).params
+    assert parameters["start"] == parameters["end"] == sent
+
+
+@pytest.mark.parametrize(
     "text",
     [
         "",
         "yesterday",
-        "2h",
+        "90",
+        "1 2h",
+        "999999999999d",
+        "0001-01-01T00:00:00Z",
         "2026-03-22 14:05 CST",
         "14:05 Mars/Olympus",
         "2025-10-26 02:30 Europe/Paris",

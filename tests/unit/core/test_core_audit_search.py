@@ -70,6 +70,7 @@ async def test_each_filter_selects_its_entries(tmp_path: Path) -> None:
         by_ann = ["data/other", "data/app/db2", "data/app/db"]
         assert await found() == ["metadata/app/", *by_ann]
         assert await found(start=middle) == ["metadata/app/", "data/other"]
+        assert paths(await node.search(start="1h ago", end="now", operation="list")) == ["secret/metadata/app/"]
         assert await found(end=middle) == by_ann[1:]
         assert await found(path="secret/data/app/db") == ["data/app/db"]
         assert await found(path="secret/data/app/*") == by_ann[1:]

@@ -423,3 +423,18 @@ async def test_a_damaged_snapshot_fails_the_secret_and_not_the_node() -> None:
     rig.snapshot(without=txn.physical(f"shared/mount/{mount}/versions/{secret_id}1"))
     await rig.ask("delete", "sys/mounts/secret")
     assert "cannot be read" in (await restore(rig, "secret/", at))["secret/a"]["error"]
+
+
+@pytest.mark.parametrize("at", ["90m", "90 minutes ago"])
+async def test_a_relative_time_is_the_same_on_every_page(at: str) -> None:
+    rig = await KvRig().start()
+    for name in "abc":
+        await rig.put(f"secret/{name}", "old")
+    rig.node.time += 90 * 60
+    pages = [await rig.write("sys/kv/restore", {"path": "secret/", "at": at, "limit": 1})]
+    rig.node.time += 600
+    pages.append(await rig.write("sys/kv/restore", {"path": "secret/", "at": at, "after": pages[0]["next"]}))
+    assert [len(page["results"]) for page in pages] == [1, 2]
+    assert {datetime.fromisoformat(page["at"]).timestamp() for page in pages} == {rig.node.time - 601 - 90 * 60}
+    with pytest.raises(InvalidArgument, match="at has no time zone"):
+        await rig.write("sys/kv/restore", {"path": "secret/", "at": "2026-03-22 14:05"})
