@@ -93,6 +93,10 @@ def _general_notes(scope: Scope, routes: Routes, path: str, operation: Operation
         notes.append("no mount serves this path: for KV version 2, the path has the form MOUNT/data/NAME")
     elif route.spec.unauthenticated or route.spec.every_token:
         notes.append("policies do not apply to this path: it requires no token, or allows every token")
+    elif (spec := operation_spec(route, operation)) is not None and spec.delegates:
+        notes.append(
+            "this path needs no grant: every token may use it unless a rule denies it, within its other rights"
+        )
     return notes
 
 

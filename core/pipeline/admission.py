@@ -32,6 +32,7 @@ from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.approvals import PendingRequest, requester_token
+from holdfast.core.policy.evaluation import NOT_GRANTED
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
@@ -370,7 +371,7 @@ class Admission:
         if operation not in operations or not operations[operation].delegates:
             return False
         access = self._access_request(call, call.namespace_path, token, operation)
-        return (await self._policy.decide(txn, token, access)).reason in (Reason.NO_RULE, Reason.MISSING)
+        return (await self._policy.decide(txn, token, access)).reason in NOT_GRANTED
 
     async def _admit_delegated(self, parent: Call, token: AuthenticatedToken, call: Call, txn: Transaction) -> Admitted:
         """Route and authorize a request that the handler of `parent` makes for its caller."""

@@ -10,9 +10,18 @@ import msgspec
 
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.plugin import OperationSpec
-from holdfast.core.policy.acl import AccessRequest, Decision
+from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.effects import decide_effect, declared_effects, describe_denial
 from holdfast.core.request import Operation
+
+NOT_GRANTED = (Reason.NO_RULE, Reason.MISSING)
+"""The denials that do not apply to an operation that declares `delegates`."""
+
+_POLICIES_IGNORED = "policies do not apply to this path: it requires no token, or allows every token"
+_NEEDS_NO_GRANT = (
+    "this path needs no grant of its own: each read and write that it makes for the caller is authorized instead, so"
+    " check the paths of the secrets, such as MOUNT/data/NAME and MOUNT/metadata/NAME"
+)
 
 
 class Outcome(NamedTuple):
@@ -39,7 +48,11 @@ async def evaluate(
     if found is None or spec is None:
         return Outcome(await decide(access), access.path)
     access = msgspec.structs.replace(access, fields=spec.fields, sudo=found.spec.sudo)
+    if found.spec.unauthenticated or found.spec.every_token:
+        return Outcome(Decision(Reason.ALLOWED, detail=_POLICIES_IGNORED), access.path)
     own = await decide(access)
+    if spec.delegates and own.reason in NOT_GRANTED:
+        return Outcome(Decision(Reason.ALLOWED, detail=_NEEDS_NO_GRANT), access.path)
     if not own.allowed:
         return Outcome(own, access.path)
     if found.spec.caseless:
