@@ -23,6 +23,7 @@ from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Reason
+from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import Subject
@@ -94,9 +95,7 @@ def _general_notes(scope: Scope, routes: Routes, path: str, operation: Operation
     elif route.spec.unauthenticated or route.spec.every_token:
         notes.append("policies do not apply to this path: it requires no token, or allows every token")
     elif (spec := operation_spec(route, operation)) is not None and spec.delegates:
-        notes.append(
-            "this path needs no grant: every token may use it unless a rule denies it, within its other rights"
-        )
+        notes.append("this path needs no grant: every token may use it, unless a rule denies it")
     return notes
 
 

@@ -7,7 +7,8 @@ for a move, delete it at the source. The records are then written directly, whic
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 from msgspec.structs import replace
@@ -64,6 +65,18 @@ TRANSFER: Mapping[str, Field] = {
     ),
     **PAGE,
 }
+
+_WRITE_BYTES_MAX = (2048 - 64) * 1024
+"""The 2 MiB of one batch, less a reserve for the request's preconditions and its recorded response."""
+
+_PRECONDITION_BYTES = 256
+"""An upper bound for the precondition on one version's record."""
+
+_TOO_LARGE = (
+    "the secret is too large to copy or move atomically: its versions may total about 1.9 MiB. Destroy old versions"
+    " with `holdfast kv destroy -versions=N,...` and retry, or write only its current value to the destination with"
+    " `holdfast kv put`"
+)
 
 
 class TransferHandler:
@@ -174,7 +187,7 @@ class _Transfer:
             raise FailedPrecondition(
                 "the secret is deleted and can still be recovered: recover it first, or purge it", details=DELETED
             )
-        contents = {number: await self._read(source, secret, number) for number in secret.stored_versions()}
+        contents = await self._read_versions(source, secret)
         result = {**self._paths(source, destination), "versions": len(contents), "notes": []}
         transferred = await self._with_mount_defaults(secret.with_version_ids() if secret.id else secret)
         if (self._source, source) == (self._destination, destination):
@@ -186,9 +199,11 @@ class _Transfer:
         await self._authorize_resource_policy(source, destination, secret)
         if self._moves:
             await self._authorize_removal(source, destination, secret, rotation)
-            await self._move(source, destination, secret, transferred, rotation)
-        else:
-            await self._write(source, destination, secret, replace(transferred, rotates=False, promised=""))
+        with self._within_one_write(len(contents)):
+            if self._moves:
+                await self._move(source, destination, secret, transferred, rotation)
+            else:
+                await self._write(source, destination, secret, replace(transferred, rotates=False, promised=""))
         notes = await self._notes(rotation)
         return {**result, "status": "moved" if self._moves else "copied", "notes": notes}
 
@@ -203,6 +218,16 @@ class _Transfer:
             )
 
     # Authorization
+
+    async def _read_versions(self, name: str, secret: Secret) -> dict[int, Content]:
+        """Return the plaintext of all stored versions. Stop reading as soon as they cannot fit in one write."""
+        contents, total_bytes = {}, 0
+        for number in secret.stored_versions():
+            contents[number] = await self._read(name, secret, number)
+            total_bytes += len(contents[number].stored)
+            if total_bytes > _WRITE_BYTES_MAX:
+                raise InvalidArgument(_TOO_LARGE)
+        return contents
 
     async def _read(self, name: str, secret: Secret, number: int) -> Content:
         """Return a version's plaintext. A deleted or disabled version also needs the right to make it readable."""
@@ -266,6 +291,18 @@ class _Transfer:
 
     # Records
 
+    @contextmanager
+    def _within_one_write(self, versions: int) -> Iterator[None]:
+        """Raise InvalidArgument if the writes in this context make the request too large to be committed."""
+        try:
+            yield
+        except InvalidArgument as error:
+            if error.field != "data":
+                raise
+            raise InvalidArgument(_TOO_LARGE) from None
+        if self._delegate.written_bytes + versions * _PRECONDITION_BYTES > _WRITE_BYTES_MAX:
+            raise InvalidArgument(_TOO_LARGE)
+
     async def _with_mount_defaults(self, secret: Secret) -> Secret:
         """Return the secret with the restrictions that it inherits from the source mount, but not from the other."""
         old, new = await read_settings(self._source.view), await read_settings(self._destination.view)
@@ -306,18 +343,11 @@ class _Transfer:
             new.put(f"meta/{destination}", await _required(old, f"meta/{source}"))
             return transferred
         transferred = replace(transferred, id=self._ctx.random_bytes(SECRET_ID_BYTES).hex(), arrived=self._ctx.now)
-        try:
-            new.put(f"meta/{destination}", transferred.encode())
-            if secret.guarded:
-                new.put(f"policy/{transferred.id}", await _required(old, f"policy/{secret.id}"))
-            for number in secret.stored_versions():
-                new.put(version_data_key(transferred, number), await _stored_data(self._source, source, secret, number))
-        except InvalidArgument as error:
-            if error.field != "data":
-                raise
-            raise InvalidArgument(
-                "the secret's versions together are too large for one atomic write: destroy some old versions first"
-            ) from None
+        new.put(f"meta/{destination}", transferred.encode())
+        if secret.guarded:
+            new.put(f"policy/{transferred.id}", await _required(old, f"policy/{secret.id}"))
+        for number in secret.stored_versions():
+            new.put(version_data_key(transferred, number), await _stored_data(self._source, source, secret, number))
         return transferred
 
     async def _move(

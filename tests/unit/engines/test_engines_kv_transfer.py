@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -274,6 +275,16 @@ async def test_large_secrets_get_pages_of_their_own_and_one_that_is_too_large_st
     assert await rig.names("secret") == ["old/c"]
 
 
+async def test_a_secret_that_would_fill_a_batch_is_moved_after_the_advice_of_its_error() -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", *["x" * 698_000] * 3)  # its records alone fit
+    with pytest.raises(InvalidArgument, match=r"1\.9 MiB.*kv destroy"):
+        await move(rig, "secret/a", "other/a")
+    await rig.write("secret/destroy/a", {"versions": [1]})
+    await move(rig, "secret/a", "other/a")
+    assert await rig.names("other") == ["a"]
+
+
 async def test_a_folder_cannot_be_moved_into_itself() -> None:
     rig = await KvRig().start()
     for name in ("a/b/x", "a/b/b/y"):
@@ -354,3 +365,25 @@ async def test_a_control_group_on_the_move_itself_runs_it_with_the_requesters_ri
     assert {entry.path for entry in rig.audit.entries} >= {"other/data/a", "secret/metadata/a"}
     with pytest.raises(Unauthenticated):
         await rig.write("other/data/a", {"data": {}}, token="")
+
+
+@pytest.mark.parametrize(
+    ("rules", "reason"),
+    [
+        ("", "allowed"),
+        (rule("sys/*", '"read"'), "allowed"),
+        (rule("sys/kv/*", '"deny"'), "deny"),
+        (rule("sys/kv/copy", '"update"', 'required_parameters = ["preview"]'), "parameter"),
+    ],
+)
+async def test_why_denied_agrees_with_admission_about_paths_that_need_no_grant(rules: str, reason: str) -> None:
+    rig = await KvRig().start()
+    await rig.put("secret/a", "1")
+    token, data = await rig.token(rule("secret/*"), rules), {"source": "secret/a", "destination": "secret/b"}
+    question = {"path": "sys/kv/copy", "operation": "update", "policies": ["policy-1"], "parameters": data}
+    explanation = await rig.write("sys/why-denied", question)
+    assert (explanation["reason"], "needs no grant" in explanation["detail"]) == (reason, reason == "allowed")
+    with nullcontext() if explanation["allowed"] else pytest.raises(PermissionDenied):
+        await rig.write("sys/kv/copy", data, token=token)
+    open_path = {"path": "sys/internal/ui/mounts/secret", "policies": ["policy-1"]}
+    assert "policies do not apply" in (await rig.write("sys/why-denied", open_path))["detail"]
