@@ -22,7 +22,7 @@ from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.fencing import Fence
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.records import Filter, Mode, ReplicationState, Role, Site
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, Mode, ReplicationState, Role, Site
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
@@ -32,7 +32,7 @@ from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY, decode_config
 from holdfast.proto.errors import FailedPrecondition, NotLeader, Sealed, Unavailable, Uninitialized
-from holdfast.storage.batch import Batch
+from holdfast.storage.batch import Batch, Precondition
 
 ANNOUNCED_EVERY_S = 2.0
 """How often a promoted cluster tries to contact its old primary."""
@@ -342,7 +342,8 @@ class Replication:
     async def _enforce_filter(self, request: wire.Propose, batch: Batch, extent: Extent) -> Batch:
         """Return a secondary's batch with the paths filter updates that it requires.
 
-        Raise FailedPrecondition if the batch changes data that the secondary's filter excludes.
+        Raise FailedPrecondition if the batch changes data that the secondary's filter excludes, unless the batch
+        is outdated.
         """
         # A write that found nothing to change names its mount in a precondition.
         written = tuple(batch.written) or tuple(precondition.key for precondition in request.batch.preconditions)
@@ -354,12 +355,17 @@ class Replication:
                 raise Unavailable("the primary is sealed, so it cannot check its paths filters: unseal it") from None
             if secondary in filters:  # a namespace that the batch creates is only in the adapted filter
                 extent = extent_of(Mode.PERFORMANCE, filters[secondary])
-        if not all(map(extent.has, written)):
-            raise FailedPrecondition(
-                "this secondary may not write the data, because its paths filter excludes the mount or"
-                " namespace: send the request to the primary"
-            )
-        return batch
+        if all(map(extent.has, written)):
+            return batch
+        revision = self._raft.state.revision
+        if any(extent.has(read.key) and revision(read.key) != read.revision for read in request.batch.preconditions):
+            # It was evaluated on outdated data, so the filter says nothing about what it will write. This batch
+            # always conflicts, unless it is a retry and gets its recorded response.
+            return Batch(preconditions=(Precondition(REPLICATION_STATE_KEY, 0),), request=batch.request)
+        raise FailedPrecondition(
+            "this secondary may not write the data, because its paths filter excludes the mount or"
+            " namespace: send the request to the primary"
+        )
 
     async def _superseded(self, caller: str, payload: bytes) -> bytes:
         message = wire.decode(payload, wire.Supersede)

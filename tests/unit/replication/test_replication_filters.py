@@ -347,6 +347,16 @@ async def test_the_primary_rejects_changes_to_what_the_filter_excludes() -> None
 
 
 @virtual
+async def test_a_write_from_an_outdated_copy_is_evaluated_again_instead_of_blamed_on_the_filter() -> None:
+    async with sites() as both:
+        london, rome = both.london, both.rome
+        await both.set_filter("kv")
+        rome.before_write(lambda: london.ask("update", "sys/namespaces/d"))
+        await rome.ask("update", "sys/namespaces/e")
+        assert {"d/", "e/"} <= (await both.prefixes()).keys()
+
+
+@virtual
 async def test_a_filter_outlives_revocation_new_tokens_and_failover() -> None:
     async with sites("paris") as both:
         london, (paris,) = both.london, both.others
