@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, expect
 from support.browser import Api, Ui
+from support.fork_server import patient
 from support.running import Running, configured, eventually, running_cluster
 
 
@@ -126,3 +127,37 @@ def test_a_downloaded_snapshot_restores_the_cluster_after_confirmation(ui: Ui, t
         ui.click("Restore")
         ui.expect_text("Restored the snapshot")
         assert "later" not in (client.logical.list("sys/policies/acl").data or {})["keys"]
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+@pytest.mark.usefixtures("running")
+def test_a_follower_transfers_leadership_and_restores_only_a_complete_snapshot(ui: Ui, tmp_path: Path) -> None:
+    with running_cluster(3, lambda cluster: patient(cluster.nodes)) as own, own.client() as client:
+        leader = own.cluster.wait_serving()
+        follower = next(node for node in own.cluster.nodes if node is not leader)
+        page = ui.open("/cluster", token=own.token, node=follower)
+        ui.click("Transfer leadership")
+        ui.expect_text(re.compile(r"Make node-\d step down"))
+        ui.click("Transfer leadership")
+        ui.expect_text(re.compile(r"node-\d is the new leader"))  # the ID is from the cluster's response
+        eventually(
+            lambda: own.cluster.wait_serving().node_id in stat(page, "Leader").inner_text(), "the page shows the leader"
+        )
+
+        ui.open("/cluster/snapshots", token=own.token, node=leader)  # now a follower
+        with page.expect_download() as download:
+            ui.click("Download a snapshot")
+        client.logical.write("sys/mounts/later", {"type": "kv"})
+        content = download.value.path().read_bytes()
+        (tmp_path / "truncated.snap").write_bytes(content[: len(content) // 2])
+        ui.click("Restore a snapshot")
+        ui.fill("Type restore to confirm", "restore")
+        page.get_by_label("Snapshot file").set_input_files(tmp_path / "truncated.snap")
+        ui.click("Restore")
+        ui.expect_text(re.compile("truncated|incomplete|damaged"))
+        assert "later/" in (client.logical.read("sys/mounts").data or {})
+        page.get_by_label("Snapshot file").set_input_files(download.value.path())
+        ui.click("Restore")
+        ui.expect_text("Restored the snapshot")
+        assert "later/" not in (client.logical.read("sys/mounts").data or {})

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
+from support.running import eventually
 
 AWKWARD = (
     '{"__proto__":{"admin":true},"big":123456789012345678901234567890,"constructor":"c","digits":"007","empty":"",'
@@ -285,6 +286,30 @@ def test_settings_rotation_removal_and_recovery(ui: Ui, api: Api) -> None:
     ui.click("Recover")
     expect(page.get_by_text("This secret is deleted")).to_be_hidden()
     assert api.read("tuned/data/db")["data"] == {"password": "first"}
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+def test_rotate_now_shows_the_new_version_even_if_the_rotation_ends_before_the_next_poll(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/rotated", {"type": "kv", "options": {"version": "2"}})
+    api.write("rotated/data/db", {"data": {"password": "first"}})
+    api.write("rotated/rotators/default", {"type": "password"})
+    api.write("rotated/rotation/db", {"rotator": "default", "after_days": 14, "immediately": False})
+    page = ui.open("/secrets/rotated/db?view=rotation")
+    ui.click("Rotate now")
+
+    def respond_after_the_rotation(route: Route) -> None:
+        api.write("rotated/rotation/db", route.request.post_data_json)
+        eventually(lambda: not api.read("rotated/rotation/db")["step"], "the rotation ends")
+        route.fulfill(status=204)
+
+    page.route("**/v1/rotated/rotation/db", respond_after_the_rotation, times=1)
+    ui.click("Rotate")
+    expect(page.get_by_text("Never", exact=True)).to_be_hidden()
+    open_tab(ui, "History")
+    expect(page.get_by_role("table").first.get_by_role("row")).to_have_count(3)  # the header and two versions
+    assert api.read("rotated/data/db")["data"]["password"] != "first"
+    assert api.read("rotated/rotation/db")["after_days"] == 14
 
 
 def test_kv_version_1(ui: Ui, api: Api) -> None:

@@ -52,6 +52,7 @@ export function Rotation({ secret, can }: { secret: Item; can: Can }) {
   );
   const rotate = async () => {
     await api.write(path, { immediately: true });
+    setInProgress(true); // the rotation may end before the next read of its status
     query.reload();
   };
   const stop = async () => {
