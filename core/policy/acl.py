@@ -12,7 +12,7 @@ import enum
 import itertools
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Protocol
 
@@ -23,7 +23,7 @@ from holdfast.core.policy.conditions import DETAILS, Conditions, UnmetCondition
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.patterns import Trie, overlaps, priority
 from holdfast.core.policy.rules import Allowed, Capability, Rule
-from holdfast.core.policy.templates import Subject
+from holdfast.core.policy.templates import Subject, UnsafePattern
 from holdfast.core.request import Operation
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.storage.transaction import Transaction
@@ -161,7 +161,7 @@ class Decision:
         return self.reason is Reason.ALLOWED
 
 
-Filled = tuple[str | None, ...]
+Filled = tuple[str | UnsafePattern | None, ...]
 """The templated patterns of some policies, rendered for one subject; None for a pattern that cannot be rendered."""
 
 
@@ -171,11 +171,14 @@ class Acl:
     Each policy is compiled once. `union` combines compiled policies without compiling them again: their rules for one
     pattern are merged when a path matches it. Templated rules match nothing until `filled` renders them for a subject.
 
+    A rule that is rendered with an unsafe value goes only into `_ceiling`, the rules as Vault would render them. A
+    request must then be allowed both with and without those rules.
+
     weight: the worst-case cost of evaluating one path, in pattern segments. Patterns without a `+` are nearly free.
-    unfilled: the templated rules that are not rendered and therefore match nothing.
+    unfilled: the templated rules that are not rendered, or whose grant is void because of an unsafe value.
     """
 
-    __slots__ = ("__weakref__", "_parts", "_template_prefixes", "_templated", "unfilled", "weight")
+    __slots__ = ("__weakref__", "_ceiling", "_parts", "_template_prefixes", "_templated", "unfilled", "weight")
 
     def __init__(self, policies: Mapping[str, Sequence[Rule]]) -> None:
         sources = [Source(name, rule) for name, rules in policies.items() for rule in rules]
@@ -183,6 +186,7 @@ class Acl:
         self._parts: tuple[_Compiled, ...] = (_Compiled(plain),) if plain else ()
         self._templated = self.unfilled = tuple(source for source in sources if source.rule.template is not None)
         self._template_prefixes = tuple(_LITERAL_END.split(source.rule.pattern, 1)[0] for source in self._templated)
+        self._ceiling: Acl | None = None
         self.weight = sum(part.weight for part in self._parts)
 
     @classmethod
@@ -206,9 +210,7 @@ class Acl:
         outside: omit the patterns that can only match below this prefix.
         """
         return tuple(
-            None
-            if outside and prefix.startswith(outside)
-            else source.rule.template.fill(subject, allow_slash=Capability.DENY in source.rule.capabilities)
+            None if outside and prefix.startswith(outside) else source.rule.template.render(subject)
             for source, prefix in zip(self._templated, self._template_prefixes, strict=True)
             if source.rule.template
         )
@@ -218,10 +220,19 @@ class Acl:
         if not any(patterns):
             return self
         acl, pairs = copy.copy(self), list(zip(patterns, self._templated, strict=True))
-        rendered = _Compiled((pattern, source) for pattern, source in pairs if pattern is not None)
+        rendered = _Compiled((pattern, source) for pattern, source in pairs if isinstance(pattern, str))
         acl._parts += (rendered,)  # noqa: SLF001
         acl.weight += rendered.weight
-        acl.unfilled = tuple(source for pattern, source in pairs if pattern is None)
+        acl.unfilled = tuple(
+            source
+            for pattern, source in pairs
+            if pattern is None or not (isinstance(pattern, str) or Capability.DENY in source.rule.capabilities)
+        )
+        if unsafe := [(pattern.pattern, source) for pattern, source in pairs if isinstance(pattern, UnsafePattern)]:
+            ceiling, restricting = copy.copy(acl), _Compiled(unsafe)
+            ceiling._parts += (restricting,)  # noqa: SLF001
+            acl._ceiling = ceiling  # noqa: SLF001
+            acl.weight += ceiling.weight + restricting.weight
         return acl
 
     def of(self, subject: Subject | None) -> Acl:
@@ -254,10 +265,23 @@ class Acl:
 
     def merged_rules(self) -> dict[str, MergedRules]:
         """Return the merged rules of all policies, by pattern."""
-        return _by_pattern(pair for part in self._parts for pair in part.granted.items())
+        merged = _by_pattern(pair for part in self._parts for pair in part.granted.items())
+        limits = {} if self._ceiling is None else self._ceiling.merged_rules()
+        return merged | {pattern: rule for pattern, rule in limits.items() if Capability.DENY in rule.capabilities}
 
     def _matching(self, path: str, operation: Operation) -> tuple[MergedRules, ...]:
-        """Return all matching patterns, the deciding one first. For a list, `a/` also matches as `a`."""
+        """Return all matching patterns, the deciding one first and limited by the ceiling."""
+        considered = self._by_priority(path, operation)
+        if self._ceiling is None or not (limits := self._ceiling._by_priority(path, operation)):  # noqa: SLF001
+            return considered
+        if Capability.DENY in limits[0].capabilities:
+            return limits
+        if not considered:
+            return ()
+        return _limit(considered[0], limits[0]), *(rule for rule in limits if rule.pattern != considered[0].pattern)
+
+    def _by_priority(self, path: str, operation: Operation) -> tuple[MergedRules, ...]:
+        """Return all matching patterns, the most specific first. For a list, `a/` also matches as `a`."""
         exact = self._exact(path)
         if exact is None and operation is Operation.LIST:
             exact = self._exact(path.removesuffix("/"))
@@ -277,7 +301,8 @@ class Acl:
         return _by_pattern([match for part in self._parts_for(path) for match in part.trie.matches(path)])
 
     def _same_for_siblings(self, path: str) -> bool:
-        return all(part.trie.same_for_siblings(path) for part in self._parts_for(path))
+        parts = (self._ceiling or self)._parts_for(path)  # noqa: SLF001
+        return all(part.trie.same_for_siblings(path) for part in parts)
 
     def _parts_for(self, path: str) -> Sequence[_Compiled]:
         """Return the policies that might match a path or its siblings, judging by its first segment."""
@@ -377,6 +402,16 @@ def _single_rule(pattern: str, source: Source) -> MergedRules:
         sources=(source,),
         conditions=() if rule.conditions is None else (rule.conditions,),
     )
+
+
+def _limit(rule: MergedRules, limit: MergedRules) -> MergedRules:
+    """Return a rule that allows only what both rules allow. If both have constraints, it allows nothing."""
+    if rule.sources == limit.sources or Capability.DENY in rule.capabilities:
+        return rule
+    capabilities = frozenset() if rule.conditional and limit.conditional else rule.capabilities & limit.capabilities
+    sources = (*rule.sources, *(source for source in limit.sources if source not in rule.sources))
+    constrained = rule if rule.conditional else limit
+    return replace(constrained, pattern=rule.pattern, capabilities=capabilities, sources=sources)
 
 
 def _denial(pattern: str, sources: tuple[Source, ...]) -> MergedRules:

@@ -106,7 +106,7 @@ class StoredPolicies:
     async def decision_key(self, txn: Transaction, known: AuthenticatedToken) -> bytes:
         """Return a key that is equal for two tokens only if `decide` treats them alike on all paths outside
         `identity/`."""
-        rendered: tuple[str | None, ...] = ()
+        rendered: Filled = ()
         is_root = ROOT_POLICY in known.entry.policies
         if known.identity is not None and not is_root:
             acl = await self._union(txn, known.scope, known.policies)

@@ -7,11 +7,11 @@ caller.
 
 A KEY extends to the end and may contain dots; an ACCESSOR, ID or NAME ends at the first dot. A template is parsed with
 its policy and rendered per entity. As in Vault, a rule whose template cannot be rendered matches nothing: the attribute
-is missing, the entity is not in the group, or the value is unsafe.
+is missing, or the entity is not in the group.
 
 A value is unsafe if it is empty, is `+`, or contains `*`, `/` or a control character. A safe value therefore stays
-within one segment and cannot add a wildcard. A `deny` rule also accepts `/`, as Vault does, because ignoring that rule
-would grant access.
+within one segment and cannot add a wildcard. Vault inserts unsafe values unchanged. Here such a rendering grants
+nothing, but it still restricts (`UnsafePattern`), because ignoring the rule would let a broader rule grant more.
 """
 
 from __future__ import annotations
@@ -19,10 +19,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from holdfast.core.request import PATH_BYTES_MAX
 
-_UNSAFE = re.compile(r"[*\x00-\x1f\x7f-\x9f]")
+_UNSAFE = re.compile(r"[*/\x00-\x1f\x7f-\x9f]")
 
 _DIRECTIVE = re.compile(
     r"""identity\.(?:
@@ -114,6 +115,12 @@ class EntityPolicies:
         return tuple(sorted(self.sources))
 
 
+class UnsafePattern(NamedTuple):
+    """A pattern that was rendered with an unsafe value. Its rule can only restrict access."""
+
+    pattern: str
+
+
 @dataclass(frozen=True, slots=True)
 class Template:
     """A templated pattern. parts: literal strings and directives, in order."""
@@ -125,18 +132,26 @@ class Template:
         """The pattern with a letter in place of each directive. It has the same wildcards as every rendering."""
         return "".join(part if isinstance(part, str) else "x" for part in self.parts)
 
-    def fill(self, subject: Subject | None, *, allow_slash: bool = False) -> str | None:
-        """Render the pattern for a subject. Return None if that is impossible or the token has no entity."""
+    def fill(self, subject: Subject | None) -> str | None:
+        """Render the pattern for a subject. Return None if that is impossible or a value is unsafe."""
+        rendered = self.render(subject)
+        return rendered if isinstance(rendered, str) else None
+
+    def render(self, subject: Subject | None) -> str | UnsafePattern | None:
+        """Render the pattern with any values. Return None if one is missing or the token has no entity."""
         if subject is None:
             return None
-        texts: list[str] = []
+        texts, safe = list[str](), True
         for part in self.parts:
-            text = part if isinstance(part, str) else _value(part, subject, allow_slash=allow_slash)
+            text = part if isinstance(part, str) else _attribute(part, subject)
             if text is None:
                 return None
+            safe = safe and (isinstance(part, str) or _is_safe(text))
             texts.append(text)
         filled = "".join(texts)
-        return filled if len(filled.encode(errors="surrogatepass")) <= PATH_BYTES_MAX else None
+        if len(filled.encode(errors="surrogatepass")) > PATH_BYTES_MAX:
+            return None
+        return filled if safe else UnsafePattern(filled.removeprefix("/"))
 
 
 def parse(pattern: str) -> Template | None:
@@ -160,11 +175,8 @@ def parse(pattern: str) -> Template | None:
     return Template(tuple(part for part in parts if part != ""))
 
 
-def _value(directive: Directive, subject: Subject, *, allow_slash: bool) -> str | None:
-    value = _attribute(directive, subject)
-    if not value or value == "+" or _UNSAFE.search(value) or ("/" in value and not allow_slash):
-        return None
-    return value
+def _is_safe(value: str) -> bool:
+    return value not in ("", "+") and not _UNSAFE.search(value)
 
 
 def _attribute(directive: Directive, subject: Subject) -> str | None:

@@ -21,15 +21,15 @@ def matches(pattern: str, path: str) -> bool:
     return re.fullmatch("/".join(parts) + (".*" if glob else ""), path, re.DOTALL) is not None
 
 
-def filled(pattern: str, facts: Mapping[str, str], *, denies: bool = False) -> str | None:
-    """A pattern with its templates replaced. facts: by what stands between the braces."""
+def filled(pattern: str, facts: Mapping[str, str], *, as_vault: bool = False) -> str | None:
+    """A pattern with its templates replaced. facts: by directive. as_vault: insert unsafe values too."""
     for directive in re.findall(r"\{\{(.*?)\}\}", pattern):
-        value = facts.get(directive.strip(), "")
-        if value in ("", "+") or any(
-            character in ("*" if denies else "*/") or ord(character) < 32 for character in value
-        ):
+        value = facts.get(directive.strip())
+        if value is None:
             return None
-    return re.sub(r"\{\{(.*?)\}\}", lambda found: facts[found[1].strip()], pattern)
+        if not as_vault and (value in ("", "+") or any(one in "*/" or ord(one) < 32 for one in value)):
+            return None
+    return re.sub(r"\{\{(.*?)\}\}", lambda found: facts[found[1].strip()], pattern).removeprefix("/")
 
 
 def has_wildcard(pattern: str) -> bool:

@@ -240,22 +240,22 @@ def test_templates_are_filled_as_the_naive_ones_are(
 ) -> None:
     subject, facts = who
     compiled = Acl({name: read(as_hcl([rule for of, rule in named if of == name])) for name in ("p", "q")})
-    for acl, filled in (
-        (
-            compiled.of(subject),
+    for acl, values in ((compiled.of(subject), facts), (compiled.of(None), {})):
+        safe, as_vault = (
             [
-                {**r, "path": naive_policy.filled(r["path"], facts, denies="deny" in r["capabilities"])}
-                for _, r in named
-            ],
-        ),
-        (compiled.of(None), [r for _, r in named if "{{" not in r["path"]]),
-    ):
-        kept = [rule for rule in filled if rule["path"] is not None]
-        # what the rules are about is asked for as well, not only paths that come by chance
-        literal = [rule["path"] for rule in kept if not naive_policy.has_wildcard(rule["path"])]
+                {**rule, "path": path}
+                for _, rule in named
+                if (path := naive_policy.filled(rule["path"], values, as_vault=unsafe)) is not None
+            ]
+            for unsafe in (False, True)
+        )
+        # The paths of the rules are requested too, not only random paths.
+        literal = [rule["path"] for rule in as_vault if not naive_policy.has_wildcard(rule["path"])]
         for path, operation in [*requests, *((path, Operation.READ) for path in literal)]:
             decision = acl.decide(AccessRequest(path, operation))
-            assert decision.allowed == naive_policy.allowed(kept, path, operation.value, {}, False, None), decision
+            allowed = all(naive_policy.allowed(one, path, operation.value, {}, False, None) for one in (safe, as_vault))
+            both_constrained = decision.deciding is not None and not decision.deciding.capabilities
+            assert decision.allowed == (allowed and not (both_constrained and safe != as_vault)), decision
 
 
 @given(st.lists(DIRECTIVE | st.sampled_from(["a", "+", "/", "a/"]), min_size=1, max_size=5), subjects())
