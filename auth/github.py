@@ -38,9 +38,9 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
-PAGES_MAX = 10
+PAGES_MAX = 25
 """The number of pages, of 100 organizations or teams each, that are read at most."""
 
 _REFUSED = "the GitHub token is invalid, or its owner is not a member of the organization"
@@ -177,7 +177,7 @@ async def _login_of(view: StorageView, config: Config, found: Member) -> Login:
 
 
 def member(base_url: str, organization: int, token: str) -> Member | None:
-    """Look up a token's owner. Blocks. Raises Unavailable.
+    """Look up a token's owner. Blocks. Raises Unavailable, and FailedPrecondition if the owner has too many teams.
 
     Returns None if GitHub rejects the token, and a Member with an empty login if the owner is not in the organization.
     """
@@ -185,13 +185,11 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
     if who is None:
         return None
     try:
-        if not any(user_team["id"] == organization for user_team in _get_all_pages(f"{base_url}/user/orgs", token)):
+        if not any(entry["id"] == organization for entry in _get_all_pages(f"{base_url}/user/orgs", token) or ()):
             return Member("", ())
-        teams = [
-            user_team
-            for user_team in _get_all_pages(f"{base_url}/user/teams", token)
-            if user_team["organization"]["id"] == organization
-        ]
+        if (all_teams := _get_all_pages(f"{base_url}/user/teams", token)) is None:
+            return None  # a team's policy may deny access, so the teams must be known
+        teams = [team for team in all_teams if team["organization"]["id"] == organization]
         spelled = [str(team[key]) for team in teams for key in ("name", "slug")]
         names = {user_team for name in spelled for user_team in (name.lower(), name)}
         return Member(str(who["login"]), tuple(sorted(names)), int(who["id"]))
@@ -199,16 +197,20 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
         raise Unavailable(f"{_WHO} returned an unexpected response: check base_url") from None
 
 
-def _get_all_pages(url: str, token: str) -> Sequence[Any]:
+def _get_all_pages(url: str, token: str) -> Sequence[Any] | None:
+    """Return a complete list, or None if the token may not read it."""
     items: list[Any] = []
     for page in range(1, PAGES_MAX + 1):
         part = _get(f"{url}?per_page=100&page={page}", token)
         if part is None:
-            return ()
+            return None
         items += part
         if len(part) < 100:
-            break
-    return items
+            return items
+    raise FailedPrecondition(
+        f"the GitHub account is in {PAGES_MAX * 100:,} or more organizations or teams, which is over the limit:"
+        " leave some of them, or use another account"
+    )
 
 
 def _get(url: str, token: str) -> Any:

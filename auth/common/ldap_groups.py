@@ -6,7 +6,13 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-GROUPS_MAX = 1000
+from holdfast.proto.errors import FailedPrecondition
+
+GROUPS_MAX = 3000
+"""The maximum number of entries that a group search may find."""
+
+_TRUNCATED = ("sizeLimitExceeded", "timeLimitExceeded")
+"""The results for which ldap3 returns some of the entries instead of raising an error."""
 
 _SIDS_PER_SEARCH = 100
 
@@ -18,6 +24,7 @@ _ESCAPE = re.compile(rb"\\([0-9A-Fa-f]{2})|\\(.)")
 def search_groups(connection: Any, base: str, search_filter: str, attribute: str, aliases: str) -> list[str]:
     """Return the values of `attribute` in the entries that match a filter. aliases: ldap3's `dereference_aliases`."""
     connection.search(base, search_filter, dereference_aliases=aliases, attributes=[attribute], size_limit=GROUPS_MAX)
+    _check_complete(connection)
     return [value.decode(errors="replace") for entry in _entries(connection) for value in _values(entry, attribute)]
 
 
@@ -32,6 +39,7 @@ def token_groups(connection: Any, dn: str) -> list[str]:
     for start in range(0, len(sids), _SIDS_PER_SEARCH):
         tests = "".join(f"(objectSid={escape_bytes(sid)})" for sid in sids[start : start + _SIDS_PER_SEARCH])
         connection.search(domain, f"(|{tests})", attributes=["1.1"])
+        _check_complete(connection)
         groups += [str(entry["dn"]) for entry in _entries(connection)]
     return groups
 
@@ -58,6 +66,15 @@ def _components(dn: str) -> list[tuple[str, str]]:
 
     pairs = re.findall(_ATTRIBUTE_VALUE, dn) if _DN.fullmatch(dn) else []
     return [(name, _ESCAPE.sub(unescape, value.encode()).decode(errors="replace")) for name, value in pairs]
+
+
+def _check_complete(connection: Any) -> None:
+    """Raise FailedPrecondition if the last search was cut short, because a missing group's policy may deny access."""
+    if (result := connection.result["description"]) in _TRUNCATED:
+        raise FailedPrecondition(
+            f"the LDAP server returned only some of the user's groups ({result}): ask an operator to narrow groupfilter"
+            f" or groupdn, or to raise the server's limit. A search can return at most {GROUPS_MAX:,} groups"
+        )
 
 
 def _entries(connection: Any) -> Iterator[Mapping[str, Any]]:

@@ -13,12 +13,15 @@ from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import Alias, Entity, GroupType
 from holdfast.core.plugin import Login, StorageView
 from holdfast.core.plugin.names import paced
-from holdfast.proto.errors import PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 log = structlog.stdlib.get_logger(__name__)
 
-GROUP_ALIASES_MAX = 1000
-"""The maximum number of group names that are read from a login. The rest are ignored."""
+GROUP_NAMES_MAX = 3000
+"""The maximum number of group names in a login. None can be ignored, because a group's policy may deny access.
+
+Each name adds up to two preconditions of about 250 bytes to the login's batch, which must fit in `MAX_BATCH_BYTES`.
+"""
 
 
 async def entity_of_login(
@@ -75,14 +78,15 @@ async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Lo
 
     It does not for the alias name of a case-insensitive auth method, or for any alias that was imported from Vault.
     The stored alias is not renamed, because policy templates may depend on it.
+
+    Raises FailedPrecondition if the login has too many group names.
     """
+    _check_group_count(login.groups or ())
     directory = Directory(view)
     spellings = await directory.spellings_of_alias(mount_accessor, login.alias) if login.case_insensitive else ()
     names = (*(spellings or (login.alias,)), *login.other_aliases)
     alias, *others = dict.fromkeys(await directory.imported_spellings("entity", mount_accessor, names))
-    groups = login.groups and await directory.imported_spellings(
-        "group", mount_accessor, login.groups[:GROUP_ALIASES_MAX]
-    )
+    groups = login.groups and await directory.imported_spellings("group", mount_accessor, login.groups)
     return msgspec.structs.replace(login, alias=alias, other_aliases=tuple(others), groups=groups)
 
 
@@ -93,13 +97,22 @@ async def entities_of_aliases(directory: Directory, mount_accessor: str, names: 
 
 async def refresh_groups(view: StorageView, entity_id: str, mount_accessor: str, groups: Sequence[str]) -> None:
     """Set an entity's membership in a mount's external groups, as at a token renewal."""
+    _check_group_count(groups)
     directory = Directory(view)
     existing = await directory.moved(entity_id)
     if existing is not None:
-        names = await directory.imported_spellings("group", mount_accessor, groups[:GROUP_ALIASES_MAX])
+        names = await directory.imported_spellings("group", mount_accessor, groups)
         entity = await _with_external_groups(directory, existing, mount_accessor, names)
         if entity != existing:
             await directory.put_entity(entity, existing)
+
+
+def _check_group_count(names: Sequence[str]) -> None:
+    if len(names) > GROUP_NAMES_MAX:
+        raise FailedPrecondition(
+            f"the login has {len(names):,} group names, and the limit is {GROUP_NAMES_MAX:,}:"
+            " ask an operator to narrow the auth method's group filter or groups claim"
+        )
 
 
 def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict[str, str], now: datetime) -> Entity:
@@ -116,7 +129,7 @@ def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict
 async def _with_external_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
     login_groups = [
         group.id
-        for group in [await directory.group_of_alias(accessor, name) async for name in paced(names[:GROUP_ALIASES_MAX])]
+        for group in [await directory.group_of_alias(accessor, name) async for name in paced(names)]
         if group is not None
     ]
     present = [group for group in [await directory.group(id_) for id_ in entity.groups] if group is not None]

@@ -14,6 +14,7 @@ from holdfast.core.identity.context import IDENTITY_NAME, identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import MERGED_MAX
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.plugin.names import paced
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
@@ -37,7 +38,7 @@ async def is_unknown(
     for name in names:
         if await shared.entity_of_alias(accessor, name) is not None:
             return False
-    for group in groups:
+    async for group in paced(groups):
         if await shared.group_of_alias(accessor, group) is not None:
             return False
     return True

@@ -7,7 +7,6 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
-from holdfast.core.identity.login import GROUP_ALIASES_MAX
 from holdfast.core.identity.mfa.logins import LoginOrigin
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
@@ -49,7 +48,7 @@ async def resolve_entity(
             " set token_type to service"
         )
     identity = txn.view(identity_prefix(at.scope))
-    names, groups = (login.alias, *login.other_aliases), (login.groups or ())[:GROUP_ALIASES_MAX]
+    names, groups = (login.alias, *login.other_aliases), login.groups or ()
     if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups):
         identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata

@@ -2,6 +2,7 @@
 
 import itertools
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import ldap3
@@ -237,3 +238,19 @@ async def test_the_alias_is_vaults_in_lower_case(rig: Rig) -> None:
             [their_alias] = vault.client.read(f"identity/entity/id/{theirs['entity_id']}")["data"]["aliases"]
             [our_alias] = (await rig.node.ask("read", f"identity/entity/id/{ours['entity_id']}"))["aliases"]
             assert (our_alias["name"], ours["metadata"]) == (their_alias["name"].lower(), theirs["metadata"])
+
+
+async def test_a_login_fails_if_the_server_truncates_the_group_search(tmp_path: Path) -> None:
+    with slapd(tmp_path, "sizelimit 2") as server:
+        manager = ldap3.Connection(server.plain, MANAGER, PASSWORDS["manager"], auto_bind=True, raise_exceptions=True)
+        try:
+            rig = Rig(server, manager)
+            await rig.start()
+            await rig.configure(groupdn=rig.base)
+            for name in ("first", "second", "third"):
+                await rig.login("ada")
+                manager.add(f"cn={name},{rig.base}", "groupOfNames", {"member": f"uid=Ada,{rig.base}"})
+            with pytest.raises(FailedPrecondition, match="only some of the user's groups"):
+                await rig.login("ada")
+        finally:
+            manager.unbind()

@@ -106,6 +106,24 @@ async def test_an_organisation_is_known_by_its_id_however_many_somebody_is_in(gi
         await node_with(github, "hidden")
 
 
+async def test_no_team_is_ignored(github: GitHub, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await node_with(github)
+    teams = [{"name": name, "slug": name, "organization": ACME} for name in (*map(str, range(1000)), "ops")]
+    github.people["ghp_ada"] = ("Ada", [ACME], teams)
+    assert "ops" in (await login(node, "ghp_ada"))["policies"]
+    monkeypatch.setattr("holdfast.auth.github.PAGES_MAX", 2)
+    with pytest.raises(FailedPrecondition, match="200 or more"):
+        await login(node, "ghp_ada")
+
+
+def test_a_token_that_cannot_list_its_teams_is_rejected() -> None:
+    def answer(asked: Asked) -> tuple[int, bytes]:
+        return (403, b"{}") if asked.path.startswith("/user/teams") else GitHub().answer(asked)
+
+    with answering(answer) as url:
+        assert member(url, 7, "ghp_ada") is None
+
+
 @pytest.mark.parametrize("body", [b'{"login": "ada"}', b'"ada"', b"7"])
 def test_a_server_that_is_not_githubs_lets_nobody_in(body: bytes) -> None:
     with answering(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="check base_url"):

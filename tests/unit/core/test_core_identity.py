@@ -531,7 +531,7 @@ class Directory:
     kind = "auth"
 
     def paths(self) -> Sequence[PathSpec]:
-        takes = {"groups": Texts("Names of groups."), "batch": Boolean("Whether for a batch token.")}
+        takes = {"groups": Texts("Names of groups.", count_max=4000), "batch": Boolean("Whether for a batch token.")}
         spec = OperationSpec(self.login, "Log in.", takes)
         return [PathSpec("login/{name}", {Operation.UPDATE: spec}, unauthenticated=True)]
 
@@ -577,6 +577,60 @@ async def test_a_login_says_who_it_was_and_what_came_of_that() -> None:
         await node.ask("update", f"identity/entity/id/{entity}", {"disabled": False})
     assert (await login("bob"))["entity_id"] != entity
     assert len((await node.ask("list", "identity/entity/id"))["keys"]) == 2
+
+
+async def test_every_group_name_of_a_login_counts_or_the_login_fails() -> None:
+    node = await CoreNode(methods=[Directory()]).bootstrap()
+    await node.ask("update", "sys/auth/corp", {"type": "directory"})
+    accessor = (await node.ask("read", "sys/auth"))["corp/"]["accessor"]
+    group = await node.ask("update", "identity/group", {"name": "banned", "type": "external", "policies": "deny"})
+    alias = {"name": "banned", "mount_accessor": accessor, "canonical_id": group["id"]}
+    await node.ask("update", "identity/group-alias", alias)
+    names = [*(f"group-{number}" for number in range(2999)), "banned"]
+    auth = await node.auth("auth/corp/login/ann", {"groups": names}, token="")
+    assert auth["identity_policies"] == ["deny"]
+    with pytest.raises(FailedPrecondition, match="3,001 group names"):
+        await node.auth("auth/corp/login/ann", {"groups": ["extra", *names]}, token="")
+
+    view = Transaction(node.consensus, node.barrier).view(ROOT.shared("identity"))
+    with pytest.raises(FailedPrecondition, match="3,001 group names"):
+        await refresh_groups(view, auth["entity_id"], accessor, ["extra", *names])
+
+
+@pytest.mark.parametrize(("desk", "path"), [("a/b", "a/b/x"), ("+", "c/x"), ("a*", "a*/x"), ("a/+", "a/c/x")])
+@pytest.mark.parametrize(("capability", "may_create"), [("create", True), ("deny", False)])
+async def test_a_rule_with_an_unsafe_value_still_overrides_a_broader_rule(
+    desk: str, path: str, capability: str, may_create: bool
+) -> None:
+    identity = await Identity.made()
+    node = identity.node
+    own = rule("team/data/{{identity.entity.metadata.desk}}/x", capability, *(("delete",) if may_create else ()))
+    await policy(node, "own", rule("team/data/*", "create", "update") + own)
+    tokens_by_desk = {}
+    for name, value in (("ann", desk), ("bob", "other/desk")):
+        tokens_by_desk[name], entity = await identity.login(name)
+        await identity("update", f"entity/id/{entity}", {"policies": "own", "metadata": {"desk": value}})
+    token = tokens_by_desk["ann"]
+    capabilities = await node.ask("update", "sys/capabilities-self", {"paths": f"team/data/{path}"}, token=token)
+    assert capabilities["capabilities"] == [capability]
+    await _may(node, token, f"team/data/{path}", allowed=may_create)
+    for _ in range(2):  # a decision for a sibling or for another entity is cached, and must not apply
+        await _may(node, token, f"team/data/{path}-sibling", allowed=True)
+        await _may(node, tokens_by_desk["bob"], f"team/data/{path}", allowed=True)
+    await _may(node, token, f"team/data/{path}", allowed=False)
+
+
+@pytest.mark.parametrize("constrained", ["team/data/*", "team/data/{{identity.entity.metadata.desk}}"])
+async def test_the_constraints_of_both_rules_apply_with_an_unsafe_value(constrained: str) -> None:
+    identity = await Identity.made()
+    text = rule("team/data/*", "create", "update") + rule("team/data/{{identity.entity.metadata.desk}}", "create")
+    text += f'path "{constrained}" {{\ncapabilities = ["create"]\ndenied_parameters = {{ options = [] }}\n}}'
+    await policy(identity.node, "own", text)
+    token, entity = await identity.login("ann")
+    await identity("update", f"entity/id/{entity}", {"policies": "own", "metadata": {"desk": "a/b"}})
+    with pytest.raises(PermissionDenied):
+        await identity.node.ask("update", "team/data/a/b", {"data": {"a": 1}, "options": {"cas": 0}}, token=token)
+    await _may(identity.node, token, "team/data/a/b", allowed=True)
 
 
 async def _may_kv(node: CoreNode, token: str, name: str, *, allowed: bool) -> None:
