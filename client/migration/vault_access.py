@@ -19,12 +19,8 @@ from holdfast.client.migration.references import contains_id, find_ids, has_id_t
 from holdfast.client.migration.vault_api import VaultApi
 from holdfast.client.migration.vault_identity import IdentityReader
 from holdfast.client.migration.vault_objects import read_collection, to_document
-from holdfast.common import json_codec
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.proto.errors import NotFound
-
-_IMPLICIT_PATHS = ("sys/internal/ui/mounts", "sys/internal/ui/mounts/*", "sys/internal/help/*")
-"""What Vault lets every token read without a policy, and Holdfast grants in `default`. `vault kv` needs the mounts."""
 
 _POLICY_FIELDS = ("policies", "token_policies", "allowed_policies", "allowed_policies_glob")
 
@@ -82,7 +78,7 @@ def _add_policies(api: VaultApi, namespace: str, ids: Container[str], inventory:
                 "policy",
                 f"{namespace}{name}",
                 f"{base}/{name}",
-                {"policy": _with_implicit_paths(text) if default else text},
+                {"policy": text},
                 ("policy",),
                 initial={"policy": DEFAULT_TEXT} if default else None,
                 references=find_ids(text, ids),
@@ -117,19 +113,6 @@ def _guarded_by(policy: str, namespace: str, holders: Sequence[Document]) -> lis
                 guards.append(namespace)
             guards += [holder.name] if holder.grant else holder.guards
     return guards
-
-
-def _with_implicit_paths(text: str) -> str:
-    """Return the text of Vault's default policy with the rules that Vault applies implicitly."""
-    paths = [path for path in _IMPLICIT_PATHS if f'"{path}"' not in text]
-    if not paths:
-        return text
-    if text.lstrip().startswith("{"):
-        policy = json_codec.loads(text.encode())
-        rules, added = policy.get("path") or {}, {path: {"capabilities": ["read"]} for path in paths}
-        return json_codec.dumps({**policy, "path": [*rules, added] if isinstance(rules, list) else rules | added})
-    lines = "".join(f'path "{path}" {{\n  capabilities = ["read"]\n}}\n' for path in paths)
-    return f"{text}\n# Added by `holdfast migrate vault`: Vault allows these reads without a policy.\n{lines}"
 
 
 def _add_sentinel_policies(api: VaultApi, namespace: str, base: str, inventory: Inventory) -> None:

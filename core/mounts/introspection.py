@@ -1,9 +1,8 @@
 """`sys/internal/`: path help, the OpenAPI document and the mount list, limited to the mounts visible to the token.
 
 A mount is visible if the token's policies grant anything at or below its path. Help is a path and not an operation, so
-it needs no gateway support and requires "read" like any other path. Looking up the mount of a path is allowed for every
-token that can see the mount and does not consume a token use, because the CLI does it before every `kv` command to
-detect the KV version.
+it needs no gateway support. As in Vault, every token may read these paths without a grant, because the responses are
+filtered. They consume no token use: the CLI looks up the mount before every `kv` command to detect the KV version.
 """
 
 from __future__ import annotations
@@ -70,18 +69,21 @@ class Introspection:
                 "Help text for an API path.",
                 captures=path,
                 tree=True,
+                every_token=True,
             ),
             PathSpec(
                 "specs/openapi",
                 {Operation.READ: OperationSpec(self._openapi, "Read the OpenAPI document.", mount_filter)},
                 "The OpenAPI 3.1 document of the mounts that are visible to the token.",
                 tree=True,
+                every_token=True,
             ),
             PathSpec(
                 "ui/mounts",
                 {Operation.READ: OperationSpec(self._list_mounts, "List the mounts that the token can see.")},
                 "The mounts that are visible to the token.",
                 tree=True,
+                every_token=True,
             ),
             PathSpec(
                 "ui/mounts/{path...}",

@@ -28,6 +28,9 @@ Rules = list[dict[str, Any]]
 
 Records = dict[str, dict[str, Any]]
 
+_MOUNT_LIST = "sys/internal/ui/mounts"
+"""Reading it needs no grant and consumes no use."""
+
 DEFAULT: Rules = [
     {"path": "auth/token/lookup-self", "capabilities": ["read"]},
     {"path": "auth/token/renew-self", "capabilities": ["update"]},
@@ -142,7 +145,8 @@ class Gate:
         try:
             return self._ask(who, space, operation, below, data, missing=missing)
         finally:
-            if who.uses:  # whatever came of it
+            is_free = (operation, below, missing) == ("read", _MOUNT_LIST, False) and not data
+            if who.uses and not is_free:  # whatever came of it
                 who.uses -= 1
 
     def _ask(self, who: Token, space: Space, operation: str, path: str, data: dict[str, Any], *, missing: bool) -> Any:
@@ -158,7 +162,8 @@ class Gate:
             raise refusal or AssertionError
         if operation in ("create", "update"):
             operation = "create" if found.exists is False else "update"
-        self.check_allowed(who, space, operation, path, data, sudo=found.sudo)
+        if path != _MOUNT_LIST:
+            self.check_allowed(who, space, operation, path, data, sudo=found.sudo)
         if found.caseless:
             self.check_allowed(who, space, operation, path.lower(), data, sudo=found.sudo)
         return found.operations["update" if operation == "create" else operation]()

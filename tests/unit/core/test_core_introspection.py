@@ -142,9 +142,29 @@ async def test_which_mount_serves_a_path_is_shown_to_every_token_that_may_see_it
     with pytest.raises(PermissionDenied):
         await node.ask("read", "sys/internal/ui/mounts/secret/x", token=token)
     with pytest.raises(PermissionDenied):
-        await node.ask("read", "sys/internal/ui/mounts", token=token)  # this takes the use
+        await node.ask("read", "sys/mounts", token=token)  # this takes the use
     with pytest.raises(Unauthenticated):
         await node.ask("read", "sys/internal/ui/mounts/team/web/data/x", token=token)
+
+
+async def test_mounts_help_and_openapi_need_no_grant_and_show_only_what_the_token_reaches() -> None:
+    node, _ = await node_with('path "team/web/data/x" { capabilities = ["read"] }')
+    token = await node.token_by("auth/token/create", {"policies": "mine", "no_default_policy": True, "num_uses": 1})
+    mounts = await node.ask("read", "sys/internal/ui/mounts", token=token)
+    assert (set(mounts["secret"]), mounts["auth"]) == ({"team/web/"}, {})
+    document = await node.ask("read", "sys/internal/specs/openapi", token=token)
+    assert {path.split("/")[1] for path in document["paths"]} == {"team"}
+    assert (await node.ask("read", "sys/internal/help/team/web", token=token))["mount"] == "team/web/"
+    with pytest.raises(PermissionDenied):
+        await node.ask("read", "sys/internal/help/secret", token=token)
+
+    await node.ask("update", "sys/namespaces/shop")
+    inner = await node.auth("auth/token/create", {"policies": "default"}, namespace="shop")
+    for path in ("ui/mounts", "specs/openapi", "help/cubbyhole"):
+        with pytest.raises(Unauthenticated):
+            await node.ask("read", f"sys/internal/{path}", token="")
+        with pytest.raises(PermissionDenied):
+            await node.ask("read", f"sys/internal/{path}", token=inner["client_token"])
 
 
 async def test_a_path_that_begins_with_a_namespace_gets_the_mount_in_there() -> None:
