@@ -16,8 +16,14 @@ if TYPE_CHECKING:
     from holdfast.client.migration.verification.comparison import Result
 
 _NOT_COMPARED = (
-    "Not compared, because Vault's API does not return them: private keys, password hashes, MFA secrets, cubbyholes,"
-    " and the data of deleted versions. Of roles and configuration, only names and the main settings are compared."
+    "user passwords: a password that was changed after the snapshot is not detected",
+    "the credentials that engines and auth methods use for other systems: a rotate-root is not detected",
+    "the current keys of AWS static roles",
+    "cubbyholes and wrapped responses",
+    "private keys, TOTP keys and MFA secrets",
+    "the data of deleted KV versions",
+    "user lockouts",
+    "the configuration of engines and auth methods, apart from the main settings of mounts, roles and connections",
 )
 
 
@@ -36,8 +42,8 @@ def verify(app: App, source: str, concurrency: int) -> int:
     """Compare an imported cluster with the running Vault.
 
     Compares secrets by digest, policies, entities, groups, tokens and their capabilities, leases, secret IDs, keys
-    and certificates, in every namespace. Whatever changed in Vault after the snapshot is reported as a difference.
-    Neither side is modified, and no secret is printed.
+    and certificates, in every namespace. If they changed in Vault after the snapshot, that is a difference. The output
+    lists what is not compared, such as passwords and cubbyholes. Neither side is modified, and no secret is printed.
 
     The VAULT_* variables describe Vault, and the HOLDFAST_* variables describe the cluster. Both need a root token.
 
@@ -69,6 +75,7 @@ def verify(app: App, source: str, concurrency: int) -> int:
         "same": not result.differences,
         "compared": dict(sorted(result.compared.items())),
         "differences": [asdict(difference) for difference in result.differences],
+        "not_compared": list(_NOT_COMPARED),
     }
     app.show(facts, lambda: _format_result(result))
     return EXIT_REMOTE if result.differences else 0
@@ -118,4 +125,5 @@ def _format_result(result: Result) -> str:
     if count > LINES_MAX:
         lines.append(f"  and {count - LINES_MAX:,} more (use -format=json to list all)")
     conclusion = "\n".join((f"Differences: {count:,}", *lines)) if count else "No differences were found."
-    return "\n\n".join((*parts, _NOT_COMPARED, conclusion))
+    not_compared = "\n".join(("Not compared:", *(f"  {item}" for item in _NOT_COMPARED)))
+    return "\n\n".join((*parts, not_compared, conclusion))
