@@ -1,9 +1,10 @@
 """AppRole logins: a machine presents a role ID and, if the role requires one, a secret ID. The API is Vault's.
 
 The leader counts a secret ID's use in the write that creates the token, so concurrent logins on any nodes succeed
-exactly as many times as uses remain. All failures return the same error. Failed logins cause no lockout: a secret ID
-has
-122 random bits, and otherwise the role ID, which is not secret, would be enough to lock a role's machines out.
+exactly as many times as uses remain. All failures return the same error.
+
+The user lockout is off unless the mount configures it, because the role ID, which is not secret, is enough to lock a
+role's machines out. As in Vault, only a wrong secret ID for an existing role counts.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from holdfast.auth.approle.records import (
 from holdfast.auth.approle.roles import role_paths
 from holdfast.auth.approle.secret_ids import secret_id_paths
 from holdfast.auth.approle.tidy import tidy
-from holdfast.auth.common.rejections import LoginRejected, login_handler
+from holdfast.auth.common.rejections import LoginRejected, LoginRejectedWithoutGuess, login_handler
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -58,7 +59,13 @@ class ApproleMethod:
     )
 
     def paths(self) -> Sequence[PathSpec]:
-        login = OperationSpec(login_handler(_REFUSED, _login), "Log in and receive a token.", _LOGIN, in_turn=_meets)
+        login = OperationSpec(
+            login_handler(_REFUSED, _login),
+            "Log in and receive a token.",
+            _LOGIN,
+            in_turn=_meets,
+            optional_lockout=lambda ctx: ctx.data["role_id"].strip(),
+        )
         return (  # matched in this order
             PathSpec(
                 "login", {Operation.UPDATE: login}, "Log in with a role ID and a secret ID.", unauthenticated=True
@@ -111,7 +118,7 @@ async def _load_login_records(ctx: HandlerContext, view: StorageView) -> _LoginR
         if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
             break
     else:
-        raise LoginRejected("no role has this role ID")
+        raise LoginRejectedWithoutGuess("no role has this role ID")
     name, role = role_match
     for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
         its_hash = hashed.secret_id(role, secret_id)
@@ -133,20 +140,22 @@ def _as_typed(text: str) -> Iterator[str]:
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     role, name, hashed, secret = await _load_login_records(ctx, view)
     if not contained(ctx.remote_address, role.secret_id_bound_cidrs):
-        raise LoginRejected("the client's address is not in secret_id_bound_cidrs")
+        raise LoginRejectedWithoutGuess("the client's address is not in secret_id_bound_cidrs")
     metadata = known = {"role_name": name}
     cidrs = role.params.token_bound_cidrs
     if not contained(ctx.remote_address, cidrs):
-        raise LoginRejected("the client's address is not in token_bound_cidrs")
+        raise LoginRejectedWithoutGuess("the client's address is not in token_bound_cidrs")
     if role.bind_secret_id:
+        if secret is None and not (ctx.data["secret_id"] or "").strip():
+            raise LoginRejectedWithoutGuess("the request has no secret ID")
         if secret is None or secret.ended(ctx.now):
             raise LoginRejected("the secret ID does not exist or has expired")
         if not contained(ctx.remote_address, secret.cidrs):
-            raise LoginRejected("the client's address is not in the secret ID's cidr_list")
+            raise LoginRejectedWithoutGuess("the client's address is not in the secret ID's cidr_list")
         await _use(ctx, view, role, hashed, secret)
         metadata = {**secret.metadata, **known}
         if not contained(ctx.remote_address, secret.token_cidrs):
-            raise LoginRejected("the client's address is not in the secret ID's token_bound_cidrs")
+            raise LoginRejectedWithoutGuess("the client's address is not in the secret ID's token_bound_cidrs")
         cidrs = common(cidrs, secret.token_cidrs) or ()  # the role's CIDRs may have been narrowed since
     return role.params.login(role.role_id, metadata=metadata, alias_metadata=known, bound_cidrs=cidrs)
 

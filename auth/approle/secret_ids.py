@@ -41,7 +41,7 @@ _CUSTOM_CHARS_ADVISED = 16
 
 _SHORT = (
     f"a secret ID of fewer than {_CUSTOM_CHARS_ADVISED} characters may be guessed, and failed AppRole logins"
-    " cause no lockout: choose a longer one"
+    " cause no lockout by default: choose a longer one"
 )
 
 

@@ -24,6 +24,10 @@ class LoginRejected(Exception):
     """A login is rejected. The message gives operators the reason, and quotes no secret and no client input."""
 
 
+class LoginRejectedWithoutGuess(LoginRejected):
+    """A login is rejected for another reason than a wrong secret, so it does not count toward the user lockout."""
+
+
 def login_handler(
     generic_error: str, authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]]
 ) -> Handler:
@@ -37,7 +41,8 @@ def login_handler(
         try:
             return Response(login=await authenticate(ctx, view))
         except LoginRejected as refused:
-            raise LoginRefused(generic_error, why=str(refused)) from None
+            counts = not isinstance(refused, LoginRejectedWithoutGuess)
+            raise LoginRefused(generic_error, why=str(refused), counts=counts) from None
 
     return handle
 

@@ -60,7 +60,7 @@ def read(api: VaultApi, namespace: str, inventory: Inventory) -> dict[str, AuthM
         mount_path = f"{namespace}sys/auth/{path.rstrip('/')}"
         inventory.documents.append(_mount(mount, mount_path, method))
         with inventory.record_refusal(place):
-            inventory.documents.append(_tuning(api, mount, f"{mount_path}/tune", inventory))
+            inventory.documents.append(_tuning(api, mount, f"{mount_path}/tune"))
             inventory.documents += as_grants(_READERS[type_](api, place, inventory))
     return mounts
 
@@ -78,18 +78,18 @@ def _mount(mount: AuthMount, path: str, method: Mapping[str, Any]) -> Document:
     )
 
 
-def _tuning(api: VaultApi, mount: AuthMount, path: str, inventory: Inventory) -> Document:
+def _tuning(api: VaultApi, mount: AuthMount, path: str) -> Document:
     """Return a mount's effective tuning, which includes the TTL limits in the Vault server's configuration."""
 
     def select(response: Mapping[str, Any], _wanted: Mapping[str, Any]) -> dict[str, Any]:
+        if mount.type == "approle" and "user_lockout_threshold" not in response:
+            response = {**response, "user_lockout_disable": True}  # the default in Holdfast, unlike in Vault
         return _tuning_parameters(response)
 
     data = _tuning_parameters(api.read(path))
-    if mount.type == "approle" and data["user_lockout_config"] != _DEFAULT_LOCKOUT:
-        inventory.leave_out(mount.path, "AppRole has no user lockout: limit its logins with a rate limit quota instead")
     if mount.type == "token":
         del data["token_type"]
-    if mount.type not in ("userpass", "ldap"):
+    if mount.type not in ("userpass", "ldap", "approle"):
         del data["user_lockout_config"]
     return Document(
         "auth tuning",
@@ -98,7 +98,7 @@ def _tuning(api: VaultApi, mount: AuthMount, path: str, inventory: Inventory) ->
         data,
         tuple(data),
         select=select,
-        initial=_tuning_parameters({}),
+        initial=select({}, data),
         guards=(mount.path,),
     )
 

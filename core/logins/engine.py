@@ -30,7 +30,7 @@ _IMPORT = {
             "mount_accessor": Text(
                 "Accessor of the auth method.", required=True, pattern=r"[\w.-]+", rule="an accessor"
             ),
-            "name": Text("Name of the user.", required=True),
+            "name": Text("Name under which the auth method counts failures.", required=True),
             "locked": UnixTime("When the lockout began.", required=True),
             "duration": Duration("Duration of the lockout.", required=True),
         },
@@ -67,7 +67,7 @@ class LockedUsersEngine:
                 "Unlocks a locked user.",
                 captures={
                     "mount_accessor": "Mount accessor of the auth method.",
-                    "alias_identifier": "Name of the locked user.",
+                    "alias_identifier": "Name of the locked user, or the role ID for AppRole.",
                 },
             ),
         )
@@ -102,9 +102,9 @@ async def _locked(view: StorageView, accessor: str, now: datetime) -> AsyncItera
 
 
 async def _import(ctx: HandlerContext, view: StorageView) -> Response:
-    for user in ctx.data["users"]:  # the auth methods with a lockout count failures under the lowercase name
+    for user in ctx.data["users"]:
         config = LockoutConfig(duration_s=user["duration"])
-        record(view, user["mount_accessor"], user["name"].lower(), user["locked"], config)
+        record(view, user["mount_accessor"], user["name"], user["locked"], config)
     return Response()
 
 

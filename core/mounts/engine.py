@@ -255,9 +255,13 @@ class MountsEngine:
         if any(spec.alias is not None and spec.lockout for spec in operations):
             if lockout != LockoutConfig():
                 (await view.feature_level()).require(FeatureLevel.V0_3, "user_lockout_config")
-        elif not lockout.disabled:
+        elif lockout.disabled:
+            return
+        elif any(spec.optional_lockout is not None for spec in operations):
+            (await view.feature_level()).require(FeatureLevel.V0_3, "user_lockout_config")
+        else:
             raise InvalidArgument(
-                "user_lockout_config is for auth methods with usernames and passwords, such as userpass and ldap:"
+                "user_lockout_config is for approle and for auth methods with usernames and passwords, such as ldap:"
                 " limit other logins with a rate limit quota",
                 field="user_lockout_config",
             )

@@ -86,7 +86,8 @@ CONFIG: Mapping[str, Field] = {
         default=None,
     ),
     "user_lockout_config": Object(
-        "When failed logins lock a user out. For auth methods with usernames and passwords.", members=_LOCKOUT
+        "When failed logins lock a user out. For auth methods with usernames and passwords, and for AppRole.",
+        members=_LOCKOUT,
     ),
     "passthrough_request_headers": Texts(
         "Accepted for Vault compatibility; has no effect. Engines receive the headers that they need.",

@@ -266,6 +266,10 @@ class WritePath:
         Unauthenticated requests use a separate queue, so that they cannot crowd out writes. lock_key: "" for no object.
         """
         route = admitted.route
+        if route.spec.optional_lockout is not None and route.mount is not None:
+            config = route.mount.config.user_lockout
+            if config is not None and not config.disabled:
+                call.lockout, call.alias = config, (route.mount.accessor, route.spec.optional_lockout(admitted.context))
         if route.spec.alias is None or route.mount is None:
             if call.open and not call.unauthenticated:
                 return self._nameless.acquire(route.view_prefix, lock_key)
@@ -302,7 +306,7 @@ class WritePath:
                 else:  # the action runs after this commit
                     result = Response(granted=msgspec.msgpack.encode(result.resume))
         except Unauthenticated as error:
-            call.refused = True
+            call.refused = not isinstance(error, LoginRefused) or error.counts
             error.details[REFUSED_BY] = admitted.route.mount_type
             raise
         except HoldfastError as error:

@@ -75,6 +75,8 @@ class OperationSpec:
     canonical_alias: for a login whose account has several names, resolves the name before the credentials are checked.
         Failures are counted under a non-empty result. It must not write.
     lockout: lock a username out after too many failures.
+    optional_lockout: for a login without `alias`, returns the name by which failures are counted on a mount that has a
+        `user_lockout_config`. Logins with the same name are not serialized, because many machines may share it.
     asks_outside: its `compute` calls wait for another server. They use a separate pool, so a slow server does not delay
         password hashing or signing.
     frees: this write frees space or needs almost none, so it is allowed when the disks are nearly full.
@@ -107,6 +109,7 @@ class OperationSpec:
     coalesces: bool = False
     imports: bool = False
     delegates: bool = False
+    optional_lockout: Callable[[HandlerContext], str] | None = None
 
 
 @dataclass(frozen=True)
@@ -163,11 +166,15 @@ class Engine(Protocol):
 
 
 class LoginRefused(Unauthenticated):
-    """A rejected login. The client sees only the message; `why` goes to the node's log and must not contain secrets."""
+    """A rejected login. The client sees only the message; `why` goes to the node's log and must not contain secrets.
 
-    def __init__(self, message: str, *, why: str) -> None:
+    counts: the failure counts toward the user lockout.
+    """
+
+    def __init__(self, message: str, *, why: str, counts: bool = True) -> None:
         super().__init__(message)
         self.why = why
+        self.counts = counts
 
 
 class RenewsLogins(Protocol):

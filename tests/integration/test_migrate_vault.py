@@ -136,6 +136,7 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     assert moving.json("read auth/userpass/users/amy")["data"]["token_ttl"] == 3600
     tuning = moving.json("read sys/auth/userpass/tune")["data"]
     assert (tuning["max_lease_ttl"], tuning["user_lockout_threshold"]) == (8 * 3600, 2)
+    assert moving("read -field=user_lockout_threshold sys/auth/machines/tune") == "5"
     role_id = vault.client.read("auth/machines/role/web/role-id")["data"]["role_id"]
     assert moving("read -field=role_id auth/machines/role/web/role-id") == role_id
 

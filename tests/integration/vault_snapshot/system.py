@@ -8,6 +8,8 @@ from support.vault_snapshots import Api, RaftVault
 
 PASSWORD_POLICY = 'length = 12\nrule "charset" { charset = "xyz" }'
 
+LOCKED_ROLE = {"role_id": "Locked-Role", "secret_id": "correct"}
+
 POLICIES = {
     "system-reader": 'path "system-kv/*" { capabilities = ["read"] }',
     # Vault accepts both of these rules, and Holdfast's public API rejects them.
@@ -27,6 +29,12 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     vault.write("sys/auth/system-users/tune", user_lockout_config=lockout)
     vault.write("sys/auth/system-approle", type="approle")
     vault.write("auth/system-approle/role/slow")
+    vault.write("sys/auth/system-locked", type="approle")
+    vault.write("sys/auth/system-locked/tune", user_lockout_config={"lockout_duration": "24h"})
+    vault.write("auth/system-locked/role/web", role_id=LOCKED_ROLE["role_id"])
+    vault.write("auth/system-locked/role/web/custom-secret-id", secret_id=LOCKED_ROLE["secret_id"])
+    attempts = [vault.request("POST", "auth/system-locked/login", {**LOCKED_ROLE, "secret_id": "x"}) for _ in range(6)]
+    assert attempts[-1].status_code == 403
     vault.write("sys/auth/token/tune", max_lease_ttl="700h")
     default = vault.read("sys/policies/acl/default")["policy"] + '\npath "system-kv/no" { capabilities = ["deny"] }'
     for name, policy in {**POLICIES, "default": default}.items():
@@ -40,7 +48,10 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     vault.write("sys/audit/system", type="file", options={"file_path": str(log), "hmac_accessor": "false"})
     vault.write("sys/config/auditing/request-headers/X-Trace", hmac=True)
     vault.write("sys/config/cors", allowed_origins=["https://app.example"], allowed_headers=["X-App"])
-    return {"log": log}
+    tokens = [
+        vault.write("auth/token/create", policies=["system-reader"], no_default_policy=flag) for flag in (False, True)
+    ]
+    return {"log": log, "readers": [token["auth"]["client_token"] for token in tokens]}
 
 
 def capabilities(cluster: Api, policies: list[str], path: str) -> Any:
@@ -60,6 +71,19 @@ class TestSystem:
             assert after.items() >= {name: value for name, value in before.items() if name != "options"}.items()
         assert cluster.read("sys/auth")["token/"]["accessor"] == vault.read("sys/auth")["token/"]["accessor"]
         assert cluster.read("sys/auth/token/tune")["max_lease_ttl"] == 700 * 3600
+
+    def test_approle_lockouts_apply(self, cluster: Api) -> None:
+        response = cluster.request("POST", "auth/system-locked/login", LOCKED_ROLE)
+        assert (response.status_code, "is locked" in response.text) == (403, True)
+        assert cluster.read("sys/auth/system-approle/tune")["user_lockout_threshold"] == 5
+
+    def test_a_token_sees_the_same_mounts(self, cluster: Api, vault: RaftVault, held: dict[str, Any]) -> None:
+        for token in held["readers"]:
+            before, after = (
+                api.request("GET", "sys/internal/ui/mounts", token=token).json()["data"] for api in (vault, cluster)
+            )
+            assert "system-kv/" in after["secret"]
+            assert (set(after["secret"]), set(after["auth"])) == (set(before["secret"]), set(before["auth"]))
 
     def test_an_unsupported_mount_is_reported(self, imported: Any) -> None:
         assert [finding["severity"] for finding in imported.findings("system-consul/")] == ["left_out"]

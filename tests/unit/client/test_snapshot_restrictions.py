@@ -40,12 +40,37 @@ def imports_mount(steps: list[Step]) -> bool:
     return any("kv" in step.path.split("/") for step in steps)
 
 
-def test_a_tuned_approle_lockout_is_reported_as_left_out() -> None:
-    config = {"user_lockout_config": {"lockout_threshold": 2}}
+@pytest.mark.parametrize(
+    ("stored", "imported"),
+    [
+        (None, {"lockout_threshold": 5}),
+        ({"lockout_threshold": 2}, {"lockout_threshold": 2}),
+        ({"disable_lockout": True}, {"lockout_threshold": 5, "lockout_disable": True}),
+    ],
+)
+def test_an_approle_mount_keeps_its_lockout(stored: Any, imported: dict[str, Any]) -> None:
+    config = {"user_lockout_config": stored}
     entry = {"path": "apps/", "type": "approle", "uuid": "a", "accessor": "a_1", "config": config}
     report, steps = translate(vault_with({"core/auth": {"entries": [entry]}}))
-    assert [(item.kind, item.name) for item in report.select(Severity.LEFT_OUT)] == [("auth setting", "auth/apps/")]
-    assert "sys/import/mount/auth/apps" in [step.path for step in steps]
+    (step,) = (step for step in steps if step.path == "sys/import/mount/auth/apps")
+    assert (step.data["config"]["user_lockout_config"], report.select(Severity.LEFT_OUT)) == (imported, [])
+
+
+def test_a_rejected_lockout_withholds_its_auth_method() -> None:
+    entries = [{"path": f"{name}/", "type": "userpass", "uuid": name, "accessor": name} for name in ("a", "ab")]
+    records: dict[str, Any] = {f"auth/{name}/user/amy": {"PasswordHash": "aGFzaA=="} for name in ("a", "ab")}
+    locked = {"core/login/lockedUsers/root/ab/Amy": b"4000000000"}
+    vault = vault_with({"core/auth": {"entries": entries}, **records, **locked})
+
+    def mounts_with_users(steps: list[Step]) -> set[str]:
+        return {step.path.split("/")[1] for step in steps if step.kind == "user"}
+
+    _, steps = translate(vault)
+    assert [user["name"] for step in steps if step.kind == "user lockout" for user in step.data["users"]] == ["amy"]
+    assert mounts_with_users(steps) == {"a", "ab"}
+    report, steps = translate(vault, rejecting("sys/locked-users/"))
+    assert withheld(report) == {("user lockout", "auth/ab/Amy"), ("auth method", "auth/ab/")}
+    assert mounts_with_users(steps) == {"a"}
 
 
 def test_a_mount_with_an_unknown_setting_is_withheld() -> None:

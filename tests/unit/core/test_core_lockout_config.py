@@ -6,6 +6,7 @@ import pytest
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 
+from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -71,10 +72,10 @@ async def test_tuning_changes_only_the_given_settings_and_zero_restores_a_defaul
     assert (await node.ask("read", "sys/auth/userpass"))["config"]["user_lockout_config"] == expected
 
 
-@pytest.mark.parametrize("mount", ["sys/auth/approle", "sys/mounts/secret"])
+@pytest.mark.parametrize("mount", ["sys/auth/jwt", "sys/mounts/secret"])
 async def test_a_mount_without_lockout_rejects_the_settings(mount: str) -> None:
-    node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/auth/approle")
+    node = await CoreNode(methods=[JwtMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/jwt")
     for settings in ({"lockout_threshold": 2}, {"lockout_threshold": 5}):
         with pytest.raises(InvalidArgument, match="usernames and passwords"):
             await node.ask("update", f"{mount}/tune", {"user_lockout_config": settings})
@@ -88,3 +89,61 @@ async def test_the_settings_need_a_feature_level_at_which_every_node_enforces_th
     await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 5}})
     with pytest.raises(FailedPrecondition, match="feature level"):
         await node.ask("update", "sys/auth/userpass/tune", {"user_lockout_config": {"lockout_threshold": 2}})
+
+
+async def approle_with(**lockout: Any) -> CoreNode:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/auth/approle", {"config": {"user_lockout_config": lockout}})
+    for name in ("Web", "Batch"):
+        await node.ask("update", f"auth/approle/role/{name.lower()}", {"role_id": name})
+        await node.ask("update", f"auth/approle/role/{name.lower()}/custom-secret-id", {"secret_id": PASSWORD})
+    return node
+
+
+async def log_in_role(node: CoreNode, role_id: str = "Web", secret_id: str = PASSWORD) -> None:
+    await node.auth("auth/approle/login", {"role_id": role_id, "secret_id": secret_id}, token="")
+
+
+async def fail_role(node: CoreNode, times: int, role_id: str = "Web", secret_id: str = "wrong") -> None:
+    for _ in range(times):
+        with pytest.raises(Unauthenticated):
+            await log_in_role(node, role_id, secret_id)
+
+
+async def test_wrong_secret_ids_lock_a_role_until_it_is_unlocked() -> None:
+    node = await approle_with(lockout_threshold=2)
+    await fail_role(node, 1)
+    await log_in_role(node)
+    await fail_role(node, 1)
+    await fail_role(node, 1, "Web\n")
+    for role_id in ("Web", " Web"):
+        with pytest.raises(PermissionDenied, match="locked"):
+            await log_in_role(node, role_id)
+    await log_in_role(node, "Batch")
+    (locked,) = (await node.ask("read", "sys/locked-users"))["by_namespace"][0]["mount_accessors"]
+    assert locked["alias_identifiers"] == ["Web"]
+    await node.ask("update", f"sys/locked-users/{locked['mount_accessor']}/unlock/Web")
+    await log_in_role(node)
+
+
+async def test_approle_failures_that_guess_no_secret_id_lock_nothing() -> None:
+    node = await approle_with(lockout_threshold=1)
+    remote = await node.ask("update", "auth/approle/role/web/secret-id", {"cidr_list": "192.0.2.0/24"})
+    await fail_role(node, 2, "unknown")
+    await fail_role(node, 2, secret_id="")
+    await fail_role(node, 2, secret_id=remote["secret_id"])
+    await log_in_role(node)
+
+
+@pytest.mark.parametrize("lockout", [{}, {"lockout_threshold": 1, "lockout_disable": True}])
+async def test_approle_has_no_lockout_unless_it_is_configured(lockout: dict[str, Any]) -> None:
+    node = await approle_with(**lockout)
+    await fail_role(node, 6)
+    await log_in_role(node)
+
+
+async def test_even_the_default_approle_lockout_needs_the_feature_level() -> None:
+    node = await approle_with()
+    await set_level(node, min(FeatureLevel))
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await node.ask("update", "sys/auth/approle/tune", {"user_lockout_config": {"lockout_threshold": 5}})

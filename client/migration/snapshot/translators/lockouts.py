@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from holdfast.client.migration.snapshot.fields import to_seconds
+from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _KIND = "user lockout"
@@ -16,6 +17,12 @@ _DEFAULT_DURATION_S = 900
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the lockouts of a namespace that are still in effect."""
     return scope.batches(_KIND, "sys/locked-users/import", "users", _lockouts(scope), restriction=True)
+
+
+def is_incomplete(scope: Scope) -> bool:
+    """Return whether the cluster rejected a lockout on the auth method of a mount's scope."""
+    withheld = scope.report.select(Severity.WITHHELD)
+    return any(finding.kind == _KIND and finding.name.startswith(scope.path) for finding in withheld)
 
 
 def _lockouts(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -29,8 +36,7 @@ def _lockouts(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:
         duration_s = to_seconds(config.get("lockout_duration", 0)) or _DEFAULT_DURATION_S
         if last_failure + duration_s <= scope.now.timestamp():
             continue
-        if mount.type == "approle":
-            scope.note(_KIND, mount.api_path, "a role was locked, but failed AppRole logins lock nothing in Holdfast")
-        else:
-            item = {"mount_accessor": accessor, "name": alias, "locked": last_failure, "duration": duration_s}
-            yield mount.api_path + alias, item
+        counted_as = alias if mount.type == "approle" else alias.lower()  # only role IDs are case-sensitive
+        item = {"mount_accessor": accessor, "name": counted_as, "locked": last_failure, "duration": duration_s}
+        # A role ID can be a credential, so the report does not show it.
+        yield mount.api_path + ("(a role)" if mount.type == "approle" else alias), item

@@ -14,7 +14,8 @@ _UNTUNABLE = ("system", "identity", "cubbyhole")
 _TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 """The token types, by the number that Vault stores."""
 
-_WITH_LOCKOUT = ("userpass", "ldap")
+_WITH_LOCKOUT = ("userpass", "ldap", "approle")
+_DEFAULT_LOCKOUT_THRESHOLD = 5
 _AUDIT_KEYS = ("audit_non_hmac_request_keys", "audit_non_hmac_response_keys")
 
 _ENTRY_IRRELEVANT = (
@@ -102,13 +103,14 @@ def _to_tuning(scope: Scope, mount: Mount, stored: Mapping[str, Any]) -> dict[st
     tuning = config.finish()
     if token_type and mount.table == "auth":
         tuning["token_type"] = token_type
+    if mount.type == "approle":  # Vault locks roles by default, and Holdfast only if the mount has a setting
+        lockout = {**lockout, "lockout_threshold": lockout.get("lockout_threshold") or _DEFAULT_LOCKOUT_THRESHOLD}
     if is_set(lockout) and mount.type in _WITH_LOCKOUT:
         fields = Fields(lockout).copy("lockout_threshold", lockout_disable="disable_lockout")
         tuning["user_lockout_config"] = fields.convert(to_seconds, "lockout_duration", "lockout_counter_reset").finish()
     elif is_set(lockout) and not lockout.get("disable_lockout"):
         advice = "user lockout is not imported, because this method has no guessable passwords: use a rate limit quota"
-        # Vault enforces it for AppRole. The kind is not "mount", because the mount itself is imported.
-        (scope.leave_out if mount.type == "approle" else scope.note)("auth setting", mount.api_path, advice)
+        scope.note("auth setting", mount.api_path, advice)
     return tuning
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from holdfast.client.migration.snapshot.fields import Fields, parse_time, to_seconds
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
-from holdfast.client.migration.snapshot.translators import identity
+from holdfast.client.migration.snapshot.translators import identity, lockouts
 
 METHOD, ROLE, USER, CONFIG = "auth method", "auth role", "user", "auth configuration"
 """Kinds in the report. The token translator checks whether the first three have failed."""
@@ -37,12 +37,14 @@ class _MissingPrerequisite(Exception):
 
 
 def guarded(translate: Translator) -> Translator:
-    """Return a translator that withholds the whole auth method if the identity store or a prerequisite has failed."""
+    """Return a translator that withholds the whole auth method if identity, a lockout or a prerequisite has failed."""
 
     def translate_guarded(scope: Scope) -> Iterator[Step]:
         try:
             if identity.is_incomplete(scope):
                 raise _MissingPrerequisite("the identity store")
+            if lockouts.is_incomplete(scope):
+                raise _MissingPrerequisite("the list of locked users")
             yield from translate(scope)
         except _MissingPrerequisite as missing:
             scope.records.claim_all()
