@@ -168,6 +168,7 @@ def assert_verify_finds_later_changes(
     vault.write("sys/leases/renew", lease_id=lease_id, increment="30m")
     vault.write("auth/token/revoke", token=spare_token)
     ended = holdfast.run("migrate verify -format=json")
+    assert "rotate-root" in " ".join(ended.json["not_compared"])
     found = {(difference["kind"], difference["problem"]) for difference in ended.json["differences"]}
     assert found == {
         ("token", "differs in expire_time"),
