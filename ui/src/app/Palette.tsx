@@ -1,6 +1,6 @@
 /** Ctrl-K: go to any page, or to a secret in any mount. */
 import { CornerDownLeft, Database, KeyRound, Search } from "lucide";
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { readGrants } from "../api/access";
 import { useQuery } from "../api/query";
 import { Button, Dialog } from "../components";
@@ -15,7 +15,7 @@ const SECRETS_MAX = 20;
 
 export function PaletteButton({ sections }: { sections: Section[] }) {
   const [open, setOpen] = useState(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const handleKey = (event: KeyboardEvent) => {
       if (document.querySelector("dialog[open]")) return;
       const typing = event.target instanceof Element && event.target.matches("input, textarea, select");
