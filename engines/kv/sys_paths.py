@@ -41,7 +41,10 @@ def kv_mounts(snapshots: Snapshots, check_replication: CheckReplication) -> Sequ
             "Point-in-time restore. Needs the rights to read and write each secret, and sudo to use snapshots.",
         ),
     )
-    engine = Paths("kv", "Copy, move and restore KV secrets.", paths, sole_routes=[path.pattern for path in paths])
+    # Clients treat every mount of the type "kv" as a secrets engine.
+    engine = Paths(
+        "kv-operations", "Copy, move and restore KV secrets.", paths, sole_routes=[path.pattern for path in paths]
+    )
     return [SystemMount("sys/kv/", engine, Scope.shared)]
 
 

@@ -70,6 +70,10 @@ def test_search_copy_and_move(holdfast: Holdfast) -> None:
     assert holdfast.json("kv list -recursive secret/store") == ["db", "sub/cache"]
 
 
+def test_why_denied_explains_that_a_move_needs_no_grant(holdfast: Holdfast) -> None:
+    assert "needs no grant" in holdfast("policy why-denied -policies=default -operation=update sys/kv/move")
+
+
 def test_a_watch_sees_both_paths_of_a_move(running: Running, holdfast: Holdfast) -> None:
     holdfast("kv put secret/watched/old v=1")
     with running.client() as client, client.kv.watch(folders=["watched"], heartbeat_s=1) as watch:
