@@ -232,7 +232,7 @@ class _Supervisor:
     _problem: the error of that read.
     _replacing: whether no program is currently running to receive a signal.
     _ended: the terminating signal that was received, or 0 while changes should still restart the program.
-    _finished: whether the program has exited for the last time, which ends the thread.
+    _finished: set when the program has exited for the last time, which ends the thread.
     """
 
     def __init__(
@@ -258,7 +258,7 @@ class _Supervisor:
         self._problem = ""
         self._replacing = True
         self._ended = 0
-        self._finished = False
+        self._finished = threading.Event()
 
     def run_until_exit(self, variables: dict[str, str]) -> int:
         """Run the program to completion. Return its exit code, or the negated number of the signal that killed it."""
@@ -272,7 +272,7 @@ class _Supervisor:
         try:
             return self._supervise(variables)
         finally:
-            self._finished = True
+            self._finished.set()
             self._news.set()
 
     def _supervise(self, variables: dict[str, str]) -> int:
@@ -315,10 +315,10 @@ class _Supervisor:
         self._wakeup.set()
 
     def _follow(self) -> None:
-        while not self._finished:
+        while not self._finished.is_set():
             self._news.wait(max(0.0, min(self._secrets.due_s, self._retry_at_s) - elapsed_s()))
             self._news.clear()
-            if self._finished:
+            if self._finished.is_set():
                 return
             self._variables = self._refresh(self._variables)
             self._wakeup.set()
