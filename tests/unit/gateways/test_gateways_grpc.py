@@ -142,8 +142,8 @@ async def test_messages_that_have_not_come_whole_take_a_bounded_share_of_a_node(
     async with serving(tmp_path) as (front, channel, _):
         front.interceptor.intake = Intake(bytes_max=100_000)
         filler = pb.SaveSnapshotResponse(data=b"x" * (1 << 20)).SerializeToString()
-        for call in (ask(channel, "x", filler), channel.unary_stream(SAVE)(filler).read()):
-            code, message, _reason = await refusal(call)
+        for begin in (lambda: ask(channel, "x", filler), lambda: channel.unary_stream(SAVE)(filler).read()):
+            code, message, _reason = await refusal(begin())  # one at a time, or the other would hold bytes
             assert (code, "incoming requests is full" in message) == (grpc.StatusCode.RESOURCE_EXHAUSTED, True)
             assert front.interceptor.intake.held_bytes == 0
         assert await ask(channel, "x") == b"\x12\x01x"
