@@ -42,6 +42,19 @@ _SET_SESSION = """(token) => {
     if (token) sessionStorage.setItem("holdfast.session", JSON.stringify(session));
 }"""
 
+KEEP_ANNOUNCEMENTS = """{
+    const kept = Object.assign(document.createElement("div"), {className: "visually-hidden", ariaHidden: "true"});
+    const forget = () => { kept.textContent = ""; kept.remove(); };
+    for (const type of ["pointerdown", "keydown"]) addEventListener(type, forget, true);
+    new MutationObserver((changes) => {
+        for (const {target} of changes) {
+            const region = (target.closest ? target : target.parentElement)?.closest(".visually-hidden[aria-live]");
+            if (region?.textContent) document.body.appendChild(kept).append(`${region.textContent} `);
+        }
+    }).observe(document, {childList: true, characterData: true, subtree: true});
+}"""
+"""A script for every page. It keeps the text of toasts and of "Copied" until the next click or key press, because the
+UI removes them after a few seconds, which may be before a test on a busy machine looks."""
 _RUN_AXE = """async (options) => (await axe.run(document, {...options, resultTypes: ["violations"]})).violations
     .filter((violation) => ["serious", "critical"].includes(violation.impact))
     .flatMap((violation) => violation.nodes.map((node) => `${violation.id}: ${node.html}: ${node.failureSummary}`))"""

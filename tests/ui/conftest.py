@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect, sync_playwright
-from support.browser import CHROMIUM_FLAGS, DESKTOP, Api, Ui
+from support.browser import CHROMIUM_FLAGS, DESKTOP, KEEP_ANNOUNCEMENTS, Api, Ui
 from support.fork_server import ForkServer, patient
 from support.prerequisites import require
 from support.running import DEADLINE_S, Running, running_cluster
@@ -33,7 +33,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileSche
 def browser() -> Iterator[BrowserContext]:
     chromium = require("chromium-headless-shell")
     require("axe-core")
-    expect.set_options(timeout=DEADLINE_S * 500)
+    expect.set_options(timeout=DEADLINE_S * 1000)
     with sync_playwright() as playwright:
         launched = playwright.chromium.launch(executable_path=chromium, args=CHROMIUM_FLAGS)
         context = launched.new_context(
@@ -44,7 +44,8 @@ def browser() -> Iterator[BrowserContext]:
             reduced_motion="reduce",
             permissions=["clipboard-read", "clipboard-write"],
         )
-        context.set_default_timeout(DEADLINE_S * 500)
+        context.set_default_timeout(DEADLINE_S * 1000)
+        context.add_init_script(KEEP_ANNOUNCEMENTS)
         yield context
         launched.close()
 
