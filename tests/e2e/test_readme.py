@@ -75,7 +75,6 @@ def demonstration(tmp_path: Path) -> Iterator[Demonstration]:
             demo.interrupt()
 
 
-@pytest.mark.timeout(400)
 def test_the_readme_works_as_typed(demonstration: Demonstration, tmp_path: Path) -> None:
     demonstration.wait_for(r"Ctrl-C stops the cluster")
     shown = demonstration.printed()

@@ -6,7 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from support.running import Running
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/python.md"
@@ -18,7 +17,6 @@ def example(name: str) -> str:
     return found[1]
 
 
-@pytest.mark.timeout(200)
 def test_the_examples_run(running: Running) -> None:
     with running.client() as client:
         environment = {

@@ -14,7 +14,6 @@ LOG_TAIL = 100
 WRITES = 400
 
 
-@pytest.mark.timeout(240)
 @pytest.mark.slow
 def test_a_node_that_missed_rotations_reads_what_they_encrypted() -> None:
     seal = {"quorum_loss_grace": "24h"}
