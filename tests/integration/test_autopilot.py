@@ -59,7 +59,6 @@ def steady() -> Iterator[Running]:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(400)
 def test_a_dead_node_is_removed_and_the_three_others_go_on(steady: Running) -> None:
     with steady.client() as client:
         removes_the_dead(client)

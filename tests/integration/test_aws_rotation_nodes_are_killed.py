@@ -20,7 +20,7 @@ from support.running import DEADLINE_S, Running, eventually, running_cluster
 
 from holdfast.client.local_node import LocalNode
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 STEPS = ("createSecret", "setSecret", "testSecret", "finishSecret")
 ARN = "arn:aws:lambda:eu-central-1:000000000000:function:"

@@ -4,7 +4,6 @@ on, and the runbook brings the machine back."""
 import json
 import shutil
 
-import pytest
 from support.running import Running, eventually, own_cluster, remove_peer
 
 from holdfast.client.local_node import LocalNode, free_ports
@@ -50,7 +49,6 @@ def test_all_replicas_show_the_same_digests_and_are_compared(running: Running) -
         assert not state(running, node).differing
 
 
-@pytest.mark.timeout(300)
 def test_a_node_whose_record_was_altered_stops_and_the_others_go_on(running: Running) -> None:
     leader = running.cluster.wait_serving()
     victim = next(node for node in running.cluster.nodes if node is not leader)

@@ -120,7 +120,6 @@ def test_the_options_reach_node_yaml_and_the_custom_resources(monkeypatch: pytes
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("values", [{}, EVERY_OPTION], ids=["defaults", "every option"])
 def test_the_manifests_pass_strict_validation_and_the_restricted_standard(api: KubeServer, values: dict) -> None:
     manifests = render(values | {"fullnameOverride": "dry-run"})

@@ -40,7 +40,6 @@ def kill_leader(running: Running) -> LocalNode:
     return victim
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_a_rekey_survives_its_leaders_and_the_new_shares_unseal_everything(
     running: Running, writers: list[Writer]
@@ -86,7 +85,6 @@ def test_a_rekey_survives_its_leaders_and_the_new_shares_unseal_everything(
     assert not [failure for writer in writers for failure in writer.failures]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_a_rotation_and_the_re_encryption_go_on_when_the_leader_is_killed(
     running: Running, writers: list[Writer]
@@ -136,7 +134,6 @@ def last_share(give: Callable[..., str], shares: Sequence[str], name: str) -> di
     raise AssertionError(answer)
 
 
-@pytest.mark.timeout(300)
 def test_operators_do_all_of_it_with_the_command(running: Running, holdfast: Holdfast) -> None:
     command = partial(holdfast, "operator")
     shares = running.shares

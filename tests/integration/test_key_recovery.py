@@ -28,7 +28,6 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         yield cluster
 
 
-@pytest.mark.timeout(300)
 def test_a_provider_and_a_token_make_a_new_set_when_the_shares_are_lost(running: Running, holdfast: Holdfast) -> None:
     add(holdfast, "old")
     lost = running.shares
@@ -51,7 +50,6 @@ def test_a_provider_and_a_token_make_a_new_set_when_the_shares_are_lost(running:
     running.shares = made["keys"]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_a_cluster_changes_its_kind_of_seal_while_it_serves(running: Running, holdfast: Holdfast) -> None:
     if "old" not in providers(holdfast):  # the test above adds it

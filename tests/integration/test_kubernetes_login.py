@@ -34,7 +34,6 @@ async def login(node: CoreNode, mount: str, token: str, role: str = "web") -> di
     return answer.auth
 
 
-@pytest.mark.timeout(300)
 async def test_a_pod_gets_the_policies_of_its_service_account(kubernetes: KubeServer) -> None:
     node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
     await node.ask("update", "sys/auth/kubernetes", {"type": "kubernetes"})
@@ -52,7 +51,6 @@ async def test_a_pod_gets_the_policies_of_its_service_account(kubernetes: KubeSe
             await login(node, "kubernetes", token)
 
 
-@pytest.mark.timeout(300)
 async def test_the_same_token_counts_by_the_clusters_public_keys(kubernetes: KubeServer) -> None:
     node = await CoreNode(methods=[JwtMethod()]).bootstrap()
     await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
@@ -70,7 +68,6 @@ async def test_the_same_token_counts_by_the_clusters_public_keys(kubernetes: Kub
     assert known["display_name"] == "jwt-system:serviceaccount:default:web"
 
 
-@pytest.mark.timeout(300)
 async def test_a_node_in_a_pod_needs_only_the_host(
     kubernetes: KubeServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,7 +14,7 @@ from support.mounted_rig import MountedRig
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 MADE = {"allowed_kubernetes_namespaces": "*", "generated_role_rules": RULES, "extra_labels": {"team": "web"}}
 

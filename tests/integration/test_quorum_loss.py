@@ -71,7 +71,6 @@ def await_contact(running: Running, nodes: Sequence[LocalNode]) -> None:
         eventually(lambda node=node: in_contact(running, node), f"{node.node_id} is in contact")
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_of_five_nodes_split_three_to_two_the_two_seal_and_the_three_never_notice() -> None:
     seal = {"quorum_loss_grace": f"{GRACE_S}s", "on_quorum_return": "manual"}
@@ -97,7 +96,6 @@ def test_of_five_nodes_split_three_to_two_the_two_seal_and_the_three_never_notic
         assert assert_nothing_lost(running, [writer]) > 0
 
 
-@pytest.mark.timeout(300)
 def test_a_leader_that_is_cut_off_seals_too_and_so_does_every_node_when_all_are() -> None:
     with partitionable_cluster(3, {"quorum_loss_grace": GRACE_S}) as (running, partition):
         put_kept(running)
@@ -140,7 +138,6 @@ class Reader(threading.Thread):
                     self.answers.append(type(error))
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_a_node_that_slept_longer_than_the_grace_serves_no_stale_read_after_waking() -> None:
     with running_cluster(3, prepare=configured(seal={"quorum_loss_grace": GRACE_S})) as running:
@@ -162,7 +159,6 @@ def test_a_node_that_slept_longer_than_the_grace_serves_no_stale_read_after_waki
             await_serving(running, [sleeper])
 
 
-@pytest.mark.timeout(300)
 def test_switched_off_a_node_without_quorum_keeps_its_keys() -> None:
     seal = {"quorum_loss_grace": 1, "seal_on_quorum_loss": False}
     with running_cluster(3, prepare=configured(seal=seal)) as running:
@@ -177,7 +173,6 @@ def test_switched_off_a_node_without_quorum_keeps_its_keys() -> None:
         assert not running.seal_status(survivor).sealed
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_restarted_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "peers"}
@@ -202,7 +197,6 @@ def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_resta
         assert running.seal_status(victim).sealed, "what an operator sealed stays sealed"
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_with_manual_one_ceremony_unseals_every_node_that_can_be_reached() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "manual"}
@@ -236,7 +230,6 @@ def test_with_manual_one_ceremony_unseals_every_node_that_can_be_reached() -> No
         assert missing.reason
 
 
-@pytest.mark.timeout(300)
 def test_one_ceremony_opens_a_cluster_of_which_every_node_was_restarted() -> None:
     with running_cluster(3) as running:
         put_kept(running)

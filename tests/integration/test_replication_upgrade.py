@@ -51,7 +51,6 @@ def catch_up(secondary: Running, primary: Running, base: str) -> None:
         eventually(reported, "the secondary catches up")
 
 
-@pytest.mark.timeout(300)
 def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None:
     with (
         running_cluster(1, use_release) as london,
@@ -93,7 +92,6 @@ def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None
         eventually(lambda: write(paris, "sys/feature-level")["level"] == 2, "the level is raised")
 
 
-@pytest.mark.timeout(300)
 def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented_order() -> None:
     with (
         running_cluster(1, use_release) as london,

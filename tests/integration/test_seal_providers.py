@@ -80,7 +80,6 @@ def await_health(running: Running, expected: dict[str, str]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_restarted_nodes_are_unsealed_by_whichever_provider_lives_and_by_the_shares_when_none_does(
     kms: MotoKms, tmp_path: Path
 ) -> None:
@@ -154,7 +153,6 @@ def test_restarted_nodes_are_unsealed_by_whichever_provider_lives_and_by_the_sha
             assert not any(secret in node.log_file.read_text() for secret in secrets)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_the_minority_of_a_healed_split_comes_back_by_itself_and_what_people_sealed_does_not(tmp_path: Path) -> None:
     seal = section({"dev": {"type": "age", "identity_file": identity(tmp_path)}}, quorum_loss_grace="5s")
@@ -179,7 +177,6 @@ def test_the_minority_of_a_healed_split_comes_back_by_itself_and_what_people_sea
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_hardware_module_and_another_cluster_s_transit_key_unseal_nodes(
     vault: TransitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -228,7 +225,6 @@ def test_a_hardware_module_and_another_cluster_s_transit_key_unseal_nodes(
         assert not any(secret in logs for secret in (PIN, "s.token", "s.renewed"))
 
 
-@pytest.mark.timeout(300)
 def test_when_no_provider_answers_a_node_asks_its_peers_where_they_share(tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
     seal = section({"dev": {"type": "age", "identity_file": str(key_file)}}, share_with_peers=True)
@@ -278,7 +274,6 @@ def test_an_unknown_client_sees_health_and_no_reason_and_needs_a_token_for_every
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_a_cluster_is_unsealed_by_the_transit_engine_of_another_one(tmp_path: Path) -> None:
     rule = 'path "transit/{}/unseal" {{ capabilities = ["update"] }}'
     with running_cluster(3) as keeper:

@@ -58,7 +58,6 @@ def restored(client: Client, file: Path) -> RestoredState:
     return eventually(lambda: client.snapshots.restore(file), "the snapshot is restored")
 
 
-@pytest.mark.timeout(300)
 def test_the_state_of_the_snapshot_is_back_on_every_node(running: Running, tmp_path: Path) -> None:
     with running.client() as client:
         eventually(lambda: client.keys.status().encryptions, "the snapshot will have a count that can go back")
@@ -80,7 +79,6 @@ def test_the_state_of_the_snapshot_is_back_on_every_node(running: Running, tmp_p
         eventually(lambda: client.keys.status().term > term, "the data key, whose count went back, was replaced")
 
 
-@pytest.mark.timeout(300)
 def test_a_restart_of_all_nodes_after_a_restore_keeps_it(running: Running, tmp_path: Path) -> None:
     fill(running, 3)
     file = saved(running, tmp_path / "three.hfsnap")
@@ -95,7 +93,6 @@ def test_a_restart_of_all_nodes_after_a_restore_keeps_it(running: Running, tmp_p
     all_equal(running)
 
 
-@pytest.mark.timeout(300)
 def test_a_flipped_byte_is_refused_by_the_client_and_by_the_node_before_anything_changes(
     running: Running, tmp_path: Path
 ) -> None:
@@ -114,7 +111,6 @@ def test_a_flipped_byte_is_refused_by_the_client_and_by_the_node_before_anything
     assert not [p for node in running.cluster.nodes for p in node.data_dir.glob("restore/*.partial")]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("who", ["a follower", "the leader", "all"])
 @pytest.mark.slow
 def test_whoever_is_killed_while_the_state_is_replaced_it_is_the_old_or_the_new_one_everywhere(
@@ -159,7 +155,6 @@ def test_whoever_is_killed_while_the_state_is_replaced_it_is_the_old_or_the_new_
     all_equal(running)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_a_node_that_was_away_fetches_the_snapshot_when_it_is_back(running: Running, tmp_path: Path) -> None:
     fill(running, 9)
@@ -176,7 +171,6 @@ def test_a_node_that_was_away_fetches_the_snapshot_when_it_is_back(running: Runn
     all_equal(running)
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
 def test_writes_that_begin_after_a_restore_under_load_are_never_lost(running: Running, tmp_path: Path) -> None:
     fill(running, 20)

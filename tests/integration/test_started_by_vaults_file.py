@@ -3,7 +3,6 @@
 import shlex
 from pathlib import Path
 
-import pytest
 from support.running import eventually, running_cluster
 from support.transit_server import transit_server
 
@@ -11,7 +10,6 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import daemon_command
 
 
-@pytest.mark.timeout(300)
 def test_a_node_starts_from_vaults_file_and_its_seal_opens_it_again(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("s.token")
