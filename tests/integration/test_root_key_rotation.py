@@ -50,7 +50,6 @@ def rotate_root_key(running: Running) -> None:
     running.shares = made.shares
 
 
-@pytest.mark.timeout(300)
 def test_a_revoked_secondary_has_no_authority_and_the_others_survive_a_root_key_rotation(tmp_path: Path) -> None:
     with (
         running_cluster(3, lambda cluster: patient(cluster.nodes)) as london,  # an election interrupts the handover
