@@ -11,7 +11,6 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.output import plain, table, timestamp
 from holdfast.client.cli.times import FORMS, parse_time
-from holdfast.common.times import parse_ago
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -36,6 +35,8 @@ def period_options(default: str) -> Callable[[F], F]:
 
 def _to_api_time(_context: click.Context, option: click.Parameter, text: str | None) -> str | None:
     """Resolve a time in this machine's zone. A duration is left to the node, whose clock dates the audit log."""
+    from holdfast.common.times import parse_ago
+
     if not text:
         return None
     moment = parse_time(text, datetime.now(UTC), field=f"-{option.name}")

@@ -9,7 +9,6 @@ from typing import Any
 
 import click
 
-from holdfast.client.cli.access_analysis import format_draft_effect, format_path_access
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.audit_search import period_options, query_cluster, warn_of_gaps
 from holdfast.client.cli.completion import completers
@@ -222,6 +221,8 @@ def simulate(app: App, /, name: str, file: str, **parameters: Any) -> None:
       holdfast policy simulate web-app web-app.hcl
       holdfast policy simulate -start=168h web-app /dev/null
     """
+    from holdfast.client.cli.access_analysis import format_draft_effect
+
     effect = query_cluster(app, "sys/access-analysis/policy", {"name": name, "policy": _read(file), **parameters})
     app.show(effect, lambda: format_draft_effect(effect))
     warn_of_gaps(app, effect)
@@ -246,6 +247,8 @@ def who_can(app: App, path: str, operation: str, limit: int | None) -> None:
       holdfast policy who-can secret/data/billing/db
       holdfast policy who-can -operation=update pki/issue/web
     """
+    from holdfast.client.cli.access_analysis import format_path_access
+
     request = {"path": _policy_path(app, path, operation), "operation": operation, "limit": limit}
     access = query_cluster(app, "sys/access-analysis/path", request)
     app.show(access, lambda: format_path_access(access))
