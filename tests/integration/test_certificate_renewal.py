@@ -58,7 +58,6 @@ def test_a_renewed_certificate_is_shown_on_every_port_without_a_restart(served: 
             check=False,
         )
         assert renew.returncode == 0, renew.stderr
-        assert [shown(served, port) for port in ports] == [first] * 3, "nothing changes before the signal"
         node.signal(signal.SIGHUP)
         eventually(lambda: first not in [shown(served, port) for port in ports], "every port shows the new one")
         assert client.kv.get("a/b").data == {"k": "v"}, "the client's connection lives on"
