@@ -20,7 +20,7 @@ from urllib.parse import quote
 import msgspec
 
 from holdfast.auth.common.http_client import check_http_url, fetch
-from holdfast.auth.common.policy_mappings import Entries, Entry, load
+from holdfast.auth.common.policy_mappings import Entries, Entry, load, policies_of
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.auth.common.settings import Settings
@@ -165,12 +165,9 @@ async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
 
 
 async def _login_of(view: StorageView, config: Config, found: Member) -> Login:
-    own = [await load(view, f"teams/{team}") for team in ("default", *found.teams) if "/" not in team]
-    own.append(await load(view, f"users/{found.login.lower()}"))
-    policies = {
-        *config.params.token_policies,
-        *(policy for mapping in own if mapping is not None for policy in mapping.policies),
-    }
+    own = await load(view, f"users/{found.login.lower()}") or Entry()
+    of_teams = await policies_of(view, ("default", *found.teams), "teams")
+    policies = {*config.params.token_policies, *own.policies, *of_teams}
     said = {"username": found.login, "org": config.organization}
     login = config.params.login(found.login, display_name=found.login, metadata=said, case_insensitive=True)
     return msgspec.structs.replace(login, policies=tuple(sorted(policies)), groups=found.teams)

@@ -115,6 +115,10 @@ class Transaction:
             known = self._read.setdefault(key, await self._opened(key))
         return known[1]
 
+    async def probe(self, path: str) -> bool:
+        """Return whether a committed record exists at a path. Unlike `get`, this adds no precondition."""
+        return await self._reader.get(self._key(path)) is not None
+
     async def cached(
         self,
         name: Hashable,
@@ -461,6 +465,9 @@ class _WatchingTransaction(Transaction):
         self._watching = cache
         self.watches: list[Watch] = []
         self.bytes_read = 0
+
+    async def probe(self, path: str) -> bool:  # noqa: ARG002
+        raise AssertionError("a cached value must not depend on a probe, because the cache cannot detect changes to it")
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:  # noqa: ARG002
         raise AssertionError(

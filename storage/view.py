@@ -35,6 +35,9 @@ class View:
     def get(self, path: str) -> Coroutine[Any, Any, bytes | None]:
         return self._transaction.get(f"{self._prefix}/{path}")  # not awaited here, to save a coroutine
 
+    def probe(self, path: str) -> Coroutine[Any, Any, bool]:
+        return self._transaction.probe(f"{self._prefix}/{path}")
+
     def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> Coroutine[Any, Any, T]:
         return self._transaction.parsed(f"{self._prefix}/{path}", parse, bytes_max=_CACHED_BYTES_MAX)
 

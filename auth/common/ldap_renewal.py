@@ -44,9 +44,7 @@ async def record_groups(view: StorageView, name: str, found: Person) -> tuple[st
     spelling (for identity group aliases).
     """
     spellings = {spelling for group in found.groups for spelling in (group.lower(), group)}
-    groups = tuple(
-        sorted(spellings, key=lambda group: ("=" in group, group))
-    )  # DNs last: aliases are limited in number
+    groups = tuple(sorted(spellings))
     if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
         view.put(f"seen/{name}", msgspec.msgpack.encode(seen))
     return groups

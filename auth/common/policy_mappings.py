@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import unicodedata
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -14,6 +15,7 @@ import msgspec
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument
 
@@ -53,10 +55,18 @@ async def load(view: StorageView, path: str) -> Entry | None:
         return None
 
 
-async def policies_of(view: StorageView, groups: Sequence[str]) -> set[str]:
-    """Return the policies that are mapped to the groups."""
-    mappings = [await load(view, f"groups/{group}") for group in groups if "/" not in group]
-    return {policy for mapping in mappings if mapping is not None for policy in mapping.policies}
+async def policies_of(view: StorageView, groups: Sequence[str], kind: str = "groups") -> set[str]:
+    """Return the policies that are mapped to the groups. A group without a mapping adds no precondition.
+
+    kind: the storage prefix of the mappings.
+    """
+    policies = set[str]()
+    async for group in paced(groups):
+        path = f"{kind}/{group}"
+        with suppress(InvalidArgument):  # no mapping can have such a name
+            if "/" not in group and await view.probe(path) and (mapping := await load(view, path)) is not None:
+                policies.update(mapping.policies)
+    return policies
 
 
 class Entries(Records[Entry]):

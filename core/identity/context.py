@@ -30,6 +30,9 @@ class _SubView:
     async def get(self, path: str) -> bytes | None:
         return await self._view.get(f"{self._prefix}/{path}")
 
+    async def probe(self, path: str) -> bool:
+        return await self._view.probe(f"{self._prefix}/{path}")
+
     async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
         return await self._view.parsed(f"{self._prefix}/{path}", parse)
 

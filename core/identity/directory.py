@@ -194,6 +194,15 @@ class Directory:
         group = await self._group_by(_alias_path("group-alias-of", accessor, name))
         return group and _verified(group, group.alias is not None and _alias_key(group.alias) == (accessor, name))
 
+    async def groups_of_aliases(self, accessor: str, names: Sequence[str]) -> list[Group]:
+        """Return the external groups that have these aliases on a mount. A name without one adds no precondition."""
+        return [
+            group
+            async for name in paced(names)
+            if await self._view.probe(_alias_path("group-alias-of", accessor, name))
+            and (group := await self.group_of_alias(accessor, name)) is not None
+        ]
+
     async def group_of_alias_id(self, id_: str) -> Group | None:
         """Return the group that has the alias with this ID, or None."""
         record = await self._get("group-alias", id_)
@@ -266,7 +275,8 @@ class Directory:
         return tuple([await self._imported_spelling(kind, accessor, name) async for name in paced(names)])
 
     async def _imported_spelling(self, kind: AliasKind, accessor: str, name: str) -> str:
-        record = await self._view.get(_alias_path(f"imported-{kind}", accessor, name.lower()))
+        path = _alias_path(f"imported-{kind}", accessor, name.lower())
+        record = await self._view.get(path) if await self._view.probe(path) else None
         if record is None or (imported := record.decode(errors="surrogatepass")) == name:
             return name
         find = self.entity_of_alias if kind == "entity" else self.group_of_alias

@@ -12,15 +12,14 @@ from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import Alias, Entity, GroupType
 from holdfast.core.plugin import Login, StorageView
-from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 log = structlog.stdlib.get_logger(__name__)
 
-GROUP_NAMES_MAX = 3000
+GROUP_NAMES_MAX = 12_000
 """The maximum number of group names in a login. None can be ignored, because a group's policy may deny access.
 
-Each name adds up to two preconditions of about 250 bytes to the login's batch, which must fit in `MAX_BATCH_BYTES`.
+An LDAP group has up to four names. Only a name that has an alias or a policy mapping adds to the login's batch.
 """
 
 
@@ -127,11 +126,7 @@ def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict
 
 
 async def _with_external_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
-    login_groups = [
-        group.id
-        for group in [await directory.group_of_alias(accessor, name) async for name in paced(names)]
-        if group is not None
-    ]
+    login_groups = [group.id for group in await directory.groups_of_aliases(accessor, names)]
     present = [group for group in [await directory.group(id_) for id_ in entity.groups] if group is not None]
     of_mount = [
         group.id

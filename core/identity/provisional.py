@@ -14,7 +14,6 @@ from holdfast.core.identity.context import IDENTITY_NAME, identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import MERGED_MAX
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.plugin.names import paced
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
@@ -38,10 +37,7 @@ async def is_unknown(
     for name in names:
         if await shared.entity_of_alias(accessor, name) is not None:
             return False
-    async for group in paced(groups):
-        if await shared.group_of_alias(accessor, group) is not None:
-            return False
-    return True
+    return not await shared.groups_of_aliases(accessor, groups)
 
 
 async def publish(txn: Transaction, scope: Scope, *, limit: int) -> None:

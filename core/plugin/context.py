@@ -71,6 +71,13 @@ class StorageView(Protocol):
         """Return the plaintext stored at a path, or None."""
         ...
 
+    async def probe(self, path: str) -> bool:
+        """Return whether a committed record exists at a path. Like `list`, this is not a precondition.
+
+        Use it before `get` to look up thousands of names of which few exist, so that the write stays small.
+        """
+        ...
+
     async def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
         """Return `parse` applied to the record at a path, or to None if there is none.
 

@@ -254,3 +254,18 @@ async def test_a_login_fails_if_the_server_truncates_the_group_search(tmp_path: 
                 await rig.login("ada")
         finally:
             manager.unbind()
+
+
+async def test_a_user_can_log_in_with_more_groups_than_active_directory_allows(rig: Rig) -> None:
+    """A mixed-case DN gives four names. A precondition for each would exceed the size limit of a write."""
+    await rig.start()
+    rig.change("Ada", "seeAlso", *(f"CN=Team-{number},OU=Security Groups,{rig.base}" for number in range(2000)))
+    await rig.configure(groupdn=rig.base, groupfilter="(uid={{.Username}})", groupattr="seeAlso")
+    await rig.node.ask("update", "auth/ldap/groups/team-999", {"policies": "mapped"})
+    accessor = (await rig.node.ask("read", "sys/auth"))["ldap/"]["accessor"]
+    group = await rig.node.ask("update", "identity/group", {"name": "last", "type": "external", "policies": "aliased"})
+    alias = {"name": "team-999", "mount_accessor": accessor, "canonical_id": group["id"]}
+    await rig.node.ask("update", "identity/group-alias", alias)
+    auth = await rig.login("ada")
+    assert auth["policies"] == ["aliased", "default", "mapped"]
+    await rig.node.auth("auth/token/renew-self", token=auth["client_token"])

@@ -39,6 +39,11 @@ class MemoryView:
         self.seen.add(path)
         return self._written[path] if path in self._written else self.records.get(path)
 
+    async def probe(self, path: str) -> bool:
+        _check(path)
+        self.seen.add(path)
+        return path in self.records
+
     def put(self, path: str, value: bytes) -> None:
         _check(path)
         if not isinstance(value, bytes):

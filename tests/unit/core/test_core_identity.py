@@ -531,7 +531,7 @@ class Directory:
     kind = "auth"
 
     def paths(self) -> Sequence[PathSpec]:
-        takes = {"groups": Texts("Names of groups.", count_max=4000), "batch": Boolean("Whether for a batch token.")}
+        takes = {"groups": Texts("Names of groups.", count_max=13_000), "batch": Boolean("Whether for a batch token.")}
         spec = OperationSpec(self.login, "Log in.", takes)
         return [PathSpec("login/{name}", {Operation.UPDATE: spec}, unauthenticated=True)]
 
@@ -586,14 +586,14 @@ async def test_every_group_name_of_a_login_counts_or_the_login_fails() -> None:
     group = await node.ask("update", "identity/group", {"name": "banned", "type": "external", "policies": "deny"})
     alias = {"name": "banned", "mount_accessor": accessor, "canonical_id": group["id"]}
     await node.ask("update", "identity/group-alias", alias)
-    names = [*(f"group-{number}" for number in range(2999)), "banned"]
+    names = [*(f"group-{number}" for number in range(11_999)), "banned"]
     auth = await node.auth("auth/corp/login/ann", {"groups": names}, token="")
     assert auth["identity_policies"] == ["deny"]
-    with pytest.raises(FailedPrecondition, match="3,001 group names"):
+    with pytest.raises(FailedPrecondition, match="12,001 group names"):
         await node.auth("auth/corp/login/ann", {"groups": ["extra", *names]}, token="")
 
     view = Transaction(node.consensus, node.barrier).view(ROOT.shared("identity"))
-    with pytest.raises(FailedPrecondition, match="3,001 group names"):
+    with pytest.raises(FailedPrecondition, match="12,001 group names"):
         await refresh_groups(view, auth["entity_id"], accessor, ["extra", *names])
 
 
