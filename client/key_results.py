@@ -16,6 +16,7 @@ class RekeyStatus:
     verification_nonce: identifies the verification in progress.
     verification_progress: the number of new shares submitted towards `threshold`.
     rotate_root_key: whether the new shares are for a new root key.
+    sealed_nodes: when a root key rotation completes, the nodes that have not received the new root key.
     """
 
     set_id: str
@@ -30,6 +31,7 @@ class RekeyStatus:
     recipients: str = ""
     fingerprints: tuple[str, ...] = ()
     rotate_root_key: bool = False
+    sealed_nodes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -45,6 +45,8 @@ CALL_TIMEOUT_S = 10.0
 ROTATION_ATTEMPTS = 4
 """How many times each member is offered a rotated root key. The cluster cannot serve until a quorum has it."""
 RETRY_S = 1.0
+ROTATION_WAIT_S = 15.0
+"""How long the response to a rotation waits for the handover. It must arrive within a client's default timeout."""
 ASKS_MAX = 10
 """The maximum number of requests per member in `ASKS_WINDOW_S`. The limit for all members is four times this."""
 ASKS_WINDOW_S = 60.0
@@ -136,20 +138,25 @@ class KeySender:
         Return one result per other member. A failure on one member does not affect the others.
 
         rotated: whether the root key has just been replaced. That sealed the other members, so the handover is retried
-            after a transient error, such as an election, and continues if the caller is cancelled.
+            after a transient error, such as an election. It continues if the caller is cancelled, or after a member is
+            reported as sealed because `ROTATION_WAIT_S` has passed.
         """
-        if not rotated:
-            return await self._unseal_all(b"", attempts=1)
-        handover = self._tasks.spawn(self._unseal_all(CATCH_UP, ROTATION_ATTEMPTS), name="root key handover")
-        return await asyncio.shield(handover)
-
-    async def _unseal_all(self, offer: bytes, attempts: int) -> list[UnsealResult]:
         others = [
             peer.member.node_id for peer in self._consensus.status().peers if peer.member.node_id != self._node_id
         ]
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._unseal(name, offer, attempts)) for name in others]
-        return [task.result() for task in tasks]
+        if not rotated:
+            async with asyncio.TaskGroup() as group:
+                tasks = [group.create_task(self._unseal(name, b"", attempts=1)) for name in others]
+            return [task.result() for task in tasks]
+        tasks = [
+            self._tasks.spawn(self._unseal(name, CATCH_UP, ROTATION_ATTEMPTS), name="root key handover")
+            for name in others
+        ]
+        await self._tasks.wait(ROTATION_WAIT_S)
+        return [
+            task.result() if task.done() else UnsealResult(name, unsealed=False, reason="the node has not responded")
+            for name, task in zip(others, tasks, strict=True)
+        ]
 
     async def _unseal(self, node_id: str, offer: bytes, attempts: int) -> UnsealResult:
         while True:

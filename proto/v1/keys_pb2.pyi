@@ -84,6 +84,7 @@ class RekeyState(_message.Message):
     RECIPIENTS_FIELD_NUMBER: _builtins.int
     FINGERPRINTS_FIELD_NUMBER: _builtins.int
     ROTATE_ROOT_KEY_FIELD_NUMBER: _builtins.int
+    SEALED_NODES_FIELD_NUMBER: _builtins.int
     set_id: _builtins.str
     """The ID of the active set of shares, and its threshold."""
     required: _builtins.int
@@ -103,6 +104,10 @@ class RekeyState(_message.Message):
     """Whether the new shares are for a new root key."""
     @_builtins.property
     def fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def sealed_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """In the response that completes a root key rotation: the nodes that have not received the new root key."""
+
     def __init__(
         self,
         *,
@@ -118,10 +123,11 @@ class RekeyState(_message.Message):
         recipients: _builtins.str = ...,
         fingerprints: _abc.Iterable[_builtins.str] | None = ...,
         rotate_root_key: _builtins.bool = ...,
+        sealed_nodes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprints", b"fingerprints", "nonce", b"nonce", "progress", b"progress", "recipients", b"recipients", "required", b"required", "rotate_root_key", b"rotate_root_key", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "set_id", b"set_id", "verification_nonce", b"verification_nonce", "verification_progress", b"verification_progress", "verification_required", b"verification_required"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fingerprints", b"fingerprints", "nonce", b"nonce", "progress", b"progress", "recipients", b"recipients", "required", b"required", "rotate_root_key", b"rotate_root_key", "sealed_nodes", b"sealed_nodes", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "set_id", b"set_id", "verification_nonce", b"verification_nonce", "verification_progress", b"verification_progress", "verification_required", b"verification_required"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

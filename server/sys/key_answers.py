@@ -48,10 +48,10 @@ def verification_response(status: RekeyStatus) -> Response:
             "n": status.shares,
             "progress": status.verification_progress,
             "complete": status.complete,
-            "rekey": rekey_response(status).data,
+            "rekey": {**(rekey_response(status).data or {}), "sealed_nodes": list(status.sealed_nodes)},
         },
         warnings=tuple(
-            f"{node_id} did not receive the new root key: unseal it with the new keys"
+            f"{node_id} has not received the new root key: if it stays sealed, unseal it with the new keys"
             for node_id in status.sealed_nodes
         ),
     )

@@ -180,6 +180,8 @@ def _rekey_verify(app: App, share: str | None, nonce: str) -> None:
         {"complete": True, "set_id": status.set_id, "threshold": status.required},
         lambda: f"The new keys (set {status.set_id}) are now active. Destroy the old keys.",
     )
+    for node_id in status.sealed_nodes:
+        app.caution(f"{node_id} has not received the new root key: if it stays sealed, unseal it with the new keys.")
 
 
 def _rekey_show(app: App, status: RekeyStatus | None) -> None:

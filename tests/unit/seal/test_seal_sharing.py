@@ -312,6 +312,23 @@ async def test_a_rotated_root_key_is_handed_over_although_the_client_disconnects
         assert request.cancelled()
 
 
+async def test_a_rotation_names_a_member_that_does_not_respond_and_keeps_trying(monkeypatch) -> None:
+    monkeypatch.setattr(key_sender, "ROTATION_WAIT_S", 0)
+    async with three_nodes(share=False) as three:
+        paused, resumed = three.nodes[2], asyncio.Event()
+        read_barrier = paused.consensus.read_barrier
+
+        async def read_barrier_after_pause(*, timeout_s: float) -> int:
+            await resumed.wait()
+            return await read_barrier(timeout_s=timeout_s)
+
+        monkeypatch.setattr(paused.consensus, "read_barrier", read_barrier_after_pause)
+        results = await three.nodes[0].giver.unseal_members(rotated=True)
+        assert results[1] == UnsealResult("node-3", unsealed=False, reason="the node has not responded")
+        resumed.set()
+        await until(lambda: not any(node.seal.sealed for node in three.nodes))
+
+
 async def test_an_unknown_client_cannot_offer_the_key() -> None:
     async with three_nodes() as three:
         first, second, _ = three.nodes

@@ -4,7 +4,8 @@ import pytest
 from support.audit_lines import entry_of
 from support.front_end import FrontEndNode, Refused, serving_node, two_nodes
 
-from holdfast.cluster.raft.consensus import Role
+from holdfast.cluster.raft.consensus import Member, Role
+from holdfast.cluster.seal import key_sender
 from holdfast.cluster.seal.generate_root import make_otp
 from holdfast.core.audit import AuditBroker
 from holdfast.core.pipeline import node_operations as actions
@@ -174,3 +175,16 @@ async def test_a_provider_that_is_not_there_recovers_nothing() -> None:
         with pytest.raises(Refused) as refused:
             await node.call(node.keys.RekeyRecover, pb.RekeyRecoverRequest(nonce=began.state.nonce, provider="nowhere"))
         assert refused.value.reason == "NOT_FOUND"
+
+
+async def test_a_root_key_rotation_names_the_nodes_that_stay_sealed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(key_sender, "RETRY_S", 0)
+    async with serving_node() as leader:
+        leader.consensus.members["node-3"] = Member(node_id="node-3", cluster_address="n3:1", api_address="n3:2")
+        leader.port.down.add("node-3")
+        began = await leader.call(leader.keys.RekeyInit, pb.RekeyInitRequest(secret_shares=1, rotate_root_key=True))
+        request = pb.RekeyUpdateRequest(nonce=began.state.nonce, share=leader.shares[0])
+        made = (await leader.call(leader.keys.RekeyUpdate, request)).new_shares
+        last = pb.RekeyVerifyRequest(nonce=made.verification_nonce, share=made.shares[0])
+        done = await leader.call(leader.keys.RekeyVerify, last)
+        assert (done.complete, list(done.state.sealed_nodes)) == (True, ["node-3"])
