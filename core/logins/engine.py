@@ -48,7 +48,7 @@ class LockedUsersEngine:
 
     type = "locked-users"
     help = "Users who are locked out after too many failed logins."
-    sole_routes = ("", "{mount_accessor}/unlock/{alias_identifier}")
+    sole_routes = ("", "{mount_accessor}/unlock/{alias_identifier...}")
 
     def paths(self) -> Sequence[PathSpec]:
         of_mount = {"mount_accessor": Text("List only the users of the auth method with this mount accessor.")}
@@ -62,7 +62,7 @@ class LockedUsersEngine:
                 "Imports the user lockouts of a Vault snapshot.",
             ),
             PathSpec(
-                "{mount_accessor}/unlock/{alias_identifier}",
+                "{mount_accessor}/unlock/{alias_identifier...}",
                 {Operation.UPDATE: OperationSpec(_unlock, "Unlock a user.")},
                 "Unlocks a locked user.",
                 captures={

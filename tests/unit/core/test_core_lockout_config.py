@@ -126,6 +126,15 @@ async def test_wrong_secret_ids_lock_a_role_until_it_is_unlocked() -> None:
     await log_in_role(node)
 
 
+async def test_a_role_id_with_a_slash_can_be_unlocked() -> None:
+    node = await approle_with(lockout_threshold=1)
+    await node.ask("update", "auth/approle/role/web/role-id", {"role_id": "team/web"})
+    await fail_role(node, 1, "team/web")
+    (locked,) = (await node.ask("read", "sys/locked-users"))["by_namespace"][0]["mount_accessors"]
+    await node.ask("update", f"sys/locked-users/{locked['mount_accessor']}/unlock/team/web")
+    await log_in_role(node, "team/web")
+
+
 async def test_approle_failures_that_guess_no_secret_id_lock_nothing() -> None:
     node = await approle_with(lockout_threshold=1)
     remote = await node.ask("update", "auth/approle/role/web/secret-id", {"cidr_list": "192.0.2.0/24"})
