@@ -206,6 +206,7 @@ class Permissions(RuleBasedStateMachine):
             self.ask([admin + 1, admin + 2], OWN, "update", "kv/y", {"text": "two"})
             self.make_token(admin, OWN, "create", {"policies": ["p0"], "num_uses": 2})
             self.log_in(header, "", "door", "ann")
+        self.ask(0, "", "patch", "kv")
         self.enable(0, "", "n", "notes")
         self.enable_method(0, "", "gate")
         self.log_in("", "", "gate", "bob")
