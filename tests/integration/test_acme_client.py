@@ -71,6 +71,7 @@ def lego(client: hvac.Client, running: Running, names: DnsServer, tmp_path: Path
     return Lego(f"{client.url}/v1/pki/roles/web/acme/directory", tmp_path, running.cluster.ca_file.resolve(), names)
 
 
+@pytest.mark.requires("root")
 def test_an_external_account_gets_a_certificate_by_http_and_revokes_it(lego: Lego, client: hvac.Client) -> None:
     # Port 80, as RFC 8555 has it, of an address on loopback that nobody else uses.
     address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
