@@ -8,7 +8,8 @@ Syncs run sequentially in one worker thread. After the first Fatal, all waiters 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import TypeVar
 
@@ -31,6 +32,7 @@ from holdfast.cluster.raft.consensus import (
     RoleListener,
 )
 from holdfast.cluster.raft.entries import Kind, Position
+from holdfast.cluster.raft.exclusive import Exclusion
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
 from holdfast.cluster.raft.lineage import PeerDecision, judge
@@ -135,6 +137,7 @@ class RaftNode:
         self._machine: Raft | None = None
         self._transfers: set[asyncio.Future[str]] = set()
         self._alarms = Alarms()
+        self._exclusion = Exclusion(lambda: self._running().term)
 
     # Lifecycle
 
@@ -334,6 +337,8 @@ class RaftNode:
     # Consensus
 
     async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+        if self._exclusion.holder is not None:
+            timeout_s = await self._exclusion.wait_for_turn(timeout_s=timeout_s)
         machine = self._running()
         if settled_at is not None and settled_at != machine.moment:
             return Conflicted(b"")
@@ -343,6 +348,16 @@ class RaftNode:
         future: asyncio.Future[Outcome] = self._loop.create_future()
         proposal = machine.propose(encoded, lambda result: settle(future, result), batch.written)
         return await self._within(future, timeout_s, proposal.abandon)
+
+    @asynccontextmanager
+    async def exclusive(self, *, timeout_s: float) -> AsyncIterator[None]:
+        """Within the block, the state includes every earlier proposal, and only the current task's proposals change it.
+
+        Other tasks' proposals wait for the end of the block. Raises the errors of `propose`.
+        """
+        async with self._exclusion.held(timeout_s=timeout_s):
+            await self.propose(Batch(), timeout_s=timeout_s)
+            yield
 
     def settled(self, keys: Iterable[bytes]) -> int | None:
         return None if self._machine is None else self._machine.settled(keys)

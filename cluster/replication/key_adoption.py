@@ -46,6 +46,7 @@ async def key_adoption_batch(
     shared_key: its wrapping key.
     exported_keys: the result of `Keyring.export_keys`.
     """
+    await seal.refresh()
     key_id = key_wrapping.header_of(keyring).key_id
     keys = (shared_key, *key_wrapping.open_link(exported_keys, (shared_key,)))
     if key_id and seal.with_root_key(lambda root_key: key_wrapping.is_first_root_key(root_key, keys)):
@@ -85,7 +86,6 @@ async def _extend_link(
 
     The link is the part of the keyring record that lets this cluster's root key unwrap the shared keyring.
     """
-    await seal.refresh()
     record = raft.state.get(KEYRING_KEY)
     assert record is not None, "the node is unsealed"
     wrapped = key_wrapping.split_link(record.value)[1]

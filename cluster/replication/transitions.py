@@ -33,6 +33,7 @@ from holdfast.cluster.replication.records import (
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.secondaries import Secondaries
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
+from holdfast.cluster.replication.state_writer import COMMIT_S
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
     FailedPrecondition,
@@ -118,7 +119,7 @@ class Transitions(Secondaries):
         site: Site,
         known: Sequence[Epoch],
         name: str,
-        taken_over: Batch,
+        adopt_keys: Callable[[], Awaitable[Batch]] | None = None,
         mode: Mode = Mode.DR,
         upstream: ReplicationState | None = None,
     ) -> ReplicationState:
@@ -129,11 +130,12 @@ class Transitions(Secondaries):
 
         known: the new primary's history of promotions.
         name: this cluster's secondary ID at the new primary.
-        taken_over: the batch that adopts the primary's keys.
+        adopt_keys: returns the batch that adopts the primary's keys, given the current state.
         upstream: set if the primary is itself a performance secondary.
         """
         async with self._promotion:
-            if taken_over.puts and self._keeps_replicas(mode):
+            keys_differ = adopt_keys is not None and bool((await adopt_keys()).puts)
+            if keys_differ and self._keeps_replicas(mode):
                 raise FailedPrecondition(
                     "the new primary has different keys, so this cluster's DR secondaries cannot follow:"
                     " disable dr/primary here first, and activate them again afterwards"
@@ -141,7 +143,11 @@ class Transitions(Secondaries):
             if (part := self._state_tracker.following) is not None:
                 await self._detach()
                 await self._retain_before_following(part, known, mode)
-            return await self._follow(site, known, name, taken_over, mode, upstream)
+            if adopt_keys is None or not keys_differ:
+                return await self._follow(site, known, name, Batch(), mode, upstream)
+            # A write between the scan and the batch would be undone, or remain under keys that nobody has any more.
+            async with self._raft.exclusive(timeout_s=COMMIT_S):
+                return await self._follow(site, known, name, await adopt_keys(), mode, upstream)
 
     def _keeps_replicas(self, mode: Mode) -> bool:
         """Whether this cluster remains a primary to its DR secondaries when it follows another cluster."""

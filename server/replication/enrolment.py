@@ -6,6 +6,7 @@ import asyncio
 import base64
 import binascii
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import msgspec
 import structlog
@@ -150,7 +151,8 @@ class Enrolment:
 
         response = await asyncio.to_thread(activation.activate, token, request, report_problem=report_problem)
         shared_key = pending.open(response.root_key, sender=token.cluster_id)
-        keys = await key_adoption_batch(
+        adopt_keys = partial(
+            key_adoption_batch,
             self._raft,
             self._seal,
             keyring=response.keyring,
@@ -161,7 +163,7 @@ class Enrolment:
         )
         transitions = self._replication.transitions
         replication_state = await transitions.follow(
-            response.site, response.epochs, response.secondary_id, keys, mode, response.upstream
+            response.site, response.epochs, response.secondary_id, adopt_keys, mode, response.upstream
         )
         await self._seal.refresh()
         return replication_state

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 import msgspec
 import structlog
@@ -105,7 +106,8 @@ class KeyedCluster(ReplicatingCluster):
         await giving.transitions.enable_primary(mode)
         secret = await giving.transitions.invite(self.name, ttl_s=60, mode=mode)
         admitted = await giving.transitions.admit(secret, b"", taking.site(), mode)
-        keys = await key_adoption_batch(
+        keys = partial(
+            key_adoption_batch,
             self.raft,
             self.seal,
             keyring=primary.shared_keyring,

@@ -227,7 +227,7 @@ async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mod
     standing = of_primary.state_tracker.current
     assert standing is not None
     site, upstream = of_primary.site(), standing.upstream
-    await taking.transitions.follow(site, standing.epochs, admitted.id, Batch(), mode, upstream)
+    await taking.transitions.follow(site, standing.epochs, admitted.id, None, mode, upstream)
 
 
 async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:

@@ -202,7 +202,7 @@ async def leave_primary_during_copy(command: str) -> None:
             a.world.cut.add(frozenset("BC"))
             standing = await (await c.leading()).transitions.promote(force=False)
             if command == "follow":
-                await transitions.follow(c.parts["a"].site(), standing.epochs, "B", Batch())
+                await transitions.follow(c.parts["a"].site(), standing.epochs, "B")
             else:
                 await transitions.superseded(c.parts["a"].site(), standing.epochs, "B")
                 await transitions.retain_unsent()
@@ -214,8 +214,12 @@ async def test_an_unfinished_first_copy_does_not_become_promotable_with_another_
     async with clusters("A", "B") as (a, b):
         site, history = a.parts["a"].site(), (Epoch(1, "a"),)
         transitions = (await b.leading()).transitions
-        await transitions.follow(site, history, "B", Batch(puts=(Put(b"c\x00\x01k", b"other keys"),)))
-        await transitions.follow(site, history, "B", Batch())
+
+        async def other_keys() -> Batch:
+            return Batch(puts=(Put(b"c\x00\x01k", b"other keys"),))
+
+        await transitions.follow(site, history, "B", other_keys)
+        await transitions.follow(site, history, "B")
         with pytest.raises(FailedPrecondition, match="never had a complete copy"):
             await transitions.promote(force=True)
 
@@ -339,7 +343,7 @@ async def test_retained_data_survives_when_a_cluster_meets_the_same_fork_again()
         await transitions.superseded(rome.parts["a"].site(), at_rome.epochs, "L", PERFORMANCE)
         await transitions.retain_unsent()
         await transitions.superseded(paris.parts["a"].site(), at_paris.epochs, "L")
-        await transitions.follow(rome.parts["a"].site(), at_rome.epochs, "L", Batch())
+        await transitions.follow(rome.parts["a"].site(), at_rome.epochs, "L")
         assert retained(london) == {PAYMENTS: b"only copy", secret_key("common"): None, local.key: b"1"}
 
 

@@ -1,0 +1,43 @@
+"""A cluster that is being written to while it adopts its primary's keys. Virtual time."""
+
+import asyncio
+import itertools
+
+import pytest
+from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.virtual_time import virtual
+
+from holdfast.cluster.raft.consensus import Applied
+from holdfast.cluster.replication.records import Mode
+from holdfast.storage.transaction import Transaction
+
+
+async def replace_records(cluster: KeyedCluster, folder: str) -> int:
+    """Keep replacing the folder's only record with one of the next number, until the cluster is a secondary.
+
+    Return the last number that was acknowledged.
+    """
+    acknowledged = 0
+    for number in itertools.count(1):
+        if cluster.parts["a"].state_tracker.secondary:
+            break
+        transaction = Transaction(cluster.raft, cluster.seal.barrier)
+        transaction.put(f"{folder}/{number}", b"value")
+        transaction.delete(f"{folder}/{acknowledged}")
+        if isinstance(await cluster.raft.propose(transaction.batch(), timeout_s=10), Applied):
+            acknowledged = number
+    return acknowledged
+
+
+@pytest.mark.parametrize(
+    ("mode", "folder"),
+    [(Mode.DR, "cluster/join/tokens"), (Mode.PERFORMANCE, "local/tokens")],
+    ids=["dr", "performance"],
+)
+@virtual
+async def test_concurrent_writes_are_neither_undone_nor_left_under_the_old_keys(mode: Mode, folder: str) -> None:
+    async with keyed_clusters("london", "paris") as (london, paris):
+        last, _ = await asyncio.gather(replace_records(paris, folder), paris.follow(london, mode))
+        assert last > 1
+        await paris.decrypt_everything()
+        assert await Transaction(paris.raft, paris.seal.barrier).list(folder) == [str(last)]
