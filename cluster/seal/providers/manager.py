@@ -156,8 +156,10 @@ class ProviderManager:
 
     async def _end_checks(self) -> None:
         self._cancel_checks()
-        if self._checks:
-            await asyncio.wait(self._checks)
+        # A task that was cancelled or failed retains its frames, and with them any wrapping key that it had received.
+        checks, self._checks = self._checks, []
+        if checks:
+            await asyncio.wait(checks)
 
     async def _check_serially(self, record: ProviderRecord) -> None:
         async with self._turns:

@@ -1,6 +1,8 @@
 """What a node does with its providers by itself: checks while unsealed, attempts while sealed."""
 
 import asyncio
+import gc
+import weakref
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -268,3 +270,22 @@ async def test_checks_under_way_end_at_once_when_the_node_is_sealed() -> None:
         await unsealed(rig.seal, rig.shares)
         asked = len(vault.calls)
         await eventually(lambda: len(vault.calls) > asked)
+
+
+async def test_a_sealed_node_retains_nothing_of_a_check_that_had_received_its_key() -> None:
+    responses: weakref.WeakSet[asyncio.Event] = weakref.WeakSet()
+
+    async def wait_for_the_process_to_exit(_request) -> bytes:
+        response = asyncio.Event()  # stands for the wrapping key, a local variable of the real call
+        responses.add(response)
+        await response.wait()
+        return b""
+
+    async with loaded() as rig:
+        rig.vaults["a"].answer = wait_for_the_process_to_exit
+        await eventually(lambda: bool(responses))
+        rig.seal.seal("by the test")
+        for _ in range(20):
+            await asyncio.sleep(0)
+        gc.collect()
+        assert not responses
