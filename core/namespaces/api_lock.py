@@ -5,13 +5,13 @@ Locking returns an unlock key once and stores only its hash. A root token can un
 
 from __future__ import annotations
 
-import base64
 import hashlib
 import hmac
 from collections.abc import Sequence
 
 import msgspec
 
+from holdfast.common.random_text import alphanumeric
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Text
@@ -19,7 +19,7 @@ from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
-KEY_BYTES = 24
+KEY_CHARS = 32
 
 
 def paths() -> Sequence[PathSpec]:
@@ -47,7 +47,7 @@ async def _lock(ctx: HandlerContext, tree: StorageView) -> Response:
     txn, table, path = await _target(ctx, tree)
     if table.by_path[path].lock is not None:
         raise FailedPrecondition("the namespace is already locked: unlock it with its unlock key or with a root token")
-    key = base64.urlsafe_b64encode(ctx.random_bytes(KEY_BYTES)).decode()
+    key = alphanumeric(ctx.random_bytes, KEY_CHARS)
     store_lock(txn, table, path, hash_key(key))
     return Response(data={"unlock_key": key})
 

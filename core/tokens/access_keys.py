@@ -9,10 +9,9 @@ namespace, the namespace ID.
 
 from __future__ import annotations
 
-import base64
-
 import msgspec
 
+from holdfast.common.random_text import alphanumeric
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
@@ -27,8 +26,8 @@ from holdfast.storage.transaction import Transaction
 
 ID_PREFIX = "HFAK"
 
-SECRET_BYTES = 30
-"""The random bytes in a secret access key. They give 40 base64url characters, the length of an AWS secret key."""
+SECRET_CHARS = 40
+"""The length of a secret access key, as at AWS."""
 
 _ID_CHARS = len(ID_PREFIX) + store.ACCESS_KEY_NAME_CHARS
 
@@ -74,7 +73,7 @@ async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: Ba
     token = await store.by_token(view, created.auth["client_token"], now=ctx.now, mounted=ctx.auth_mounts)
     assert token is not None, "the token was just created"
     name = store.access_key_name(token)
-    secret = base64.urlsafe_b64encode(ctx.random_bytes(SECRET_BYTES)).decode()
+    secret = alphanumeric(ctx.random_bytes, SECRET_CHARS)
     key = AccessKey(secret=secret, token=created.auth["client_token"], period_s=token.entry.period_s)
     view.put(f"access-key/{name}", msgspec.msgpack.encode(key))
     auth_fields = ("accessor", "policies", "lease_duration", "renewable", "entity_id")

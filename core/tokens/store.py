@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from holdfast.common.random_text import alphanumeric
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
@@ -48,7 +49,7 @@ TOKEN_BYTES = 32
 TOKEN_CHARS = len(TOKEN_PREFIX) + 43
 """The length of a token: 32 bytes are 43 base64url characters."""
 
-ACCESSOR_BYTES = 18
+ACCESSOR_CHARS = 24
 
 SALT_BYTES = 32
 
@@ -312,7 +313,7 @@ def store(view: StorageView, known: AuthenticatedToken, entry: TokenEntry) -> No
 
 def new_accessor(random_bytes: Callable[[int], bytes]) -> str:
     """Generate an accessor."""
-    return _base64url(random_bytes(ACCESSOR_BYTES))
+    return alphanumeric(random_bytes, ACCESSOR_CHARS)
 
 
 async def is_valid(view: StorageView, entry: TokenEntry, now: datetime, mounted: Container[str] = ()) -> bool:
