@@ -39,9 +39,11 @@ def options(config: ClientConfig, address: str) -> list[tuple[str, Any]]:
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.min_reconnect_backoff_ms", 2_000),
         ("grpc.max_reconnect_backoff_ms", 500),
-        # Only retry.py decides on retries, and clients do not implicitly share connections.
-        ("grpc.enable_retries", 0),
+        # Without a service config, gRPC resends only a call that the server is known not to have processed, such as
+        # one that crosses a GOAWAY. Its error would look like any lost connection. retry.py decides on all others.
+        ("grpc.enable_retries", 1),
         ("grpc.service_config_disable_resolution", 1),
+        # Clients do not implicitly share connections.
         ("grpc.use_local_subchannel_pool", 1),
     ]
     if config.tls_server_name:
