@@ -182,8 +182,15 @@ class Replication:
             self.transitions.check_whole()
 
     def check_read(self, key: bytes) -> None:
-        """Raise Unavailable for a record that a change of the paths filter is adding or removing."""
-        if (unsettled := self.state_tracker.unsettled) and any(start <= key < end for start, end in unsettled):
+        """Raise Unavailable for a record that a full copy or a change of the paths filter may be adding or removing.
+
+        This also stops the requests and jobs that began before the copy. They would take a table that has not arrived
+        yet for corruption. Local records stay readable, because the operations that end a copy are audited.
+        """
+        if (unsettled := self.state_tracker.unsettled) is None:
+            if key >= FIRST_KEYS[Mode.PERFORMANCE]:
+                self.check_whole()
+        elif any(start <= key < end for start, end in unsettled):
             raise Unavailable("a change of the paths filter is being applied to this mount or namespace: retry shortly")
 
     def check(self, batch: Batch) -> None:

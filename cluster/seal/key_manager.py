@@ -15,7 +15,7 @@ from holdfast.cluster.seal.reencryption import Reencryption, ReencryptionPass
 from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.usage import BLOCK, EncryptionCount, count_was_rolled_back, load_replication_state, promoted
-from holdfast.proto.errors import Corruption
+from holdfast.proto.errors import Corruption, Unavailable
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.key_wrapping import public_key
 from holdfast.storage.keyring import TERMS_MAX
@@ -123,11 +123,12 @@ class KeyManager:
     async def _secondary_policy(self) -> KeyPolicy:
         """Return a secondary's key rotation policy, or the default if an earlier release lost the key that decrypts it.
 
-        The background scan of all records (`retirement.py`) then reports the undecryptable record.
+        The background scan of all records (`retirement.py`) then reports the undecryptable record. The default also
+        applies during a full copy, when the policy cannot be read and that scan must be reset.
         """
         try:
             return await key_policy.load(Transaction(self._consensus, self._seal.barrier))
-        except Corruption:
+        except (Corruption, Unavailable):
             return KeyPolicy()
 
     async def _rotate(self, why: str) -> float:

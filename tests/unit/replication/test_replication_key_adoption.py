@@ -5,10 +5,12 @@ import itertools
 
 import pytest
 from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.served_clusters import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.records import Mode
+from holdfast.proto.errors import Unavailable
 from holdfast.storage.transaction import Transaction
 
 
@@ -41,3 +43,28 @@ async def test_concurrent_writes_are_neither_undone_nor_left_under_the_old_keys(
         assert last > 1
         await paris.decrypt_everything()
         assert await Transaction(paris.raft, paris.seal.barrier).list(folder) == [str(last)]
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+@virtual
+async def test_a_request_that_is_evaluated_again_during_the_first_copy_is_rejected_without_a_fatal_error(
+    mode: Mode,
+) -> None:
+    async with keyed_clusters("london", "paris") as (london, paris):
+        await ServedCluster(london).bootstrap()
+        served = await ServedCluster(paris).bootstrap()
+        paris.seal.on_change(lambda _: served.core.forget())  # as a node does
+        paris.disconnect(london)  # the mount table does not arrive
+
+        async def create_tokens() -> None:
+            for _ in range(100):
+                await served.ask("update", "auth/token/create", {})
+
+        async def write_until_rejected() -> None:
+            with pytest.raises(Unavailable, match="receiving a copy"):
+                await create_tokens()
+            paris.reconnect(london)
+
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(write_until_rejected())
+            tasks.create_task(paris.follow(london, mode))
