@@ -56,7 +56,7 @@ async def test_what_a_process_wrapped_another_one_unwraps_and_errors_come_back_a
     blob = await processes.run(order_of(identity))
     assert await processes.run(order_of(identity, operation="unwrap", data=blob)) == KEY
     with pytest.raises(ProviderError) as caught:
-        await processes.run(order_of(identity, operation="unwrap", data=blob[:-1] + b"\x00"))
+        await processes.run(order_of(identity, operation="unwrap", data=blob[:-1] + bytes([blob[-1] ^ 1])))
     assert caught.value.health is Health.WRONG_KEY
 
 
