@@ -149,7 +149,10 @@ class CeremonyStore(Generic[R]):
         )
 
         async def in_effect() -> bool:
-            return await self._consensus.duplicate_of(request.key) is not None
+            if await self._consensus.duplicate_of(request.key) is not None:
+                return True
+            _ = self._seal.barrier  # a sealed node stops waiting, because the caller's frames hold keys and shares
+            return False
 
         news_of = (*batch.puts, *(Put(key, b"") for key in batch.deletes))[0].key
         done = await reliable_commit.commit(

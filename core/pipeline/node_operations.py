@@ -40,6 +40,8 @@ from holdfast.proto.errors import (
     OutcomeUnknown,
     Overloaded,
     PermissionDenied,
+    Sealed,
+    Unavailable,
     Unimplemented,
     Uninitialized,
 )
@@ -208,7 +210,8 @@ class ActionRunner:
 
         def ended(task: asyncio.Task[Response]) -> None:
             error = None if task.cancelled() else task.exception()
-            if error is None or isinstance(error, OutcomeUnknown):
+            # An error's frames can hold the root key and key shares, which a sealed node must not retain.
+            if error is None or (isinstance(error, OutcomeUnknown) and not self._is_sealed()):
                 loop.call_later(KEPT_S, self._begun.pop, key, None)
             else:
                 self._begun.pop(key, None)
@@ -216,6 +219,13 @@ class ActionRunner:
         task = self._begun[key] = loop.create_task(work)
         task.add_done_callback(ended)
         return task
+
+    def _is_sealed(self) -> bool:
+        try:
+            self._gate()
+        except Unavailable as error:
+            return isinstance(error, Sealed)
+        return False
 
     async def _execute(
         self, request: Request, declared: DeclaredAction, waited: PendingRequest | None = None

@@ -1,7 +1,9 @@
 """Actions of the core's own engines: who may have them done, where, that they are done once, and what is recorded."""
 
 import asyncio
+import gc
 import secrets
+import weakref
 from collections.abc import Sequence
 from typing import Any
 
@@ -284,6 +286,25 @@ async def test_a_request_that_comes_again_under_its_id_is_done_once_and_has_the_
     assert await pull(4) == 5, "a refusal is no answer"
     node.core.forget()
     assert await pull(1) == 6, "a sealed node keeps none"
+
+
+async def test_a_sealed_node_retains_nothing_of_an_action_whose_outcome_became_unknown_after_sealing() -> None:
+    keys: weakref.WeakSet[asyncio.Event] = weakref.WeakSet()
+
+    class SealedMeanwhile(Levers):
+        async def _pull(self, context: ActionContext) -> Response:
+            root_key = asyncio.Event()  # stands for the key, a local variable of a rekey
+            keys.add(root_key)
+            node.sealed = True
+            node.core.forget()
+            raise OutcomeUnknown("the leader changed")
+
+    node = await (await node_with(SealedMeanwhile())).bootstrap()
+    with pytest.raises(OutcomeUnknown):
+        await node.ask("update", "sys/levers/shares", request_id=request_id(1))
+    await asyncio.sleep(0)  # the event loop still refers to the future that woke this task
+    gc.collect()
+    assert not keys
 
 
 async def test_an_answer_is_given_again_only_while_the_token_allows_what_was_asked() -> None:

@@ -10,7 +10,7 @@ import pytest
 from support.local_consensus import Fault, LocalConsensus
 from support.seal_rig import open_node, stream, unsealed
 
-from holdfast.cluster.raft.consensus import Applied, Role
+from holdfast.cluster.raft.consensus import Applied, Outcome, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import generate_root, rekey
 from holdfast.cluster.seal.generate_root import GenerateRoot, make_otp
@@ -29,6 +29,7 @@ from holdfast.proto.errors import (
     Unavailable,
     Unimplemented,
 )
+from holdfast.storage.batch import Batch
 from holdfast.storage.transaction import Transaction
 
 TOKEN = "hfs." + "T" * 43
@@ -110,6 +111,20 @@ async def test_shares_whose_outcome_stays_unknown_are_handed_out_and_said_to_be_
         await manager.refresh()
         manager.seal("test")
         assert not (await manager.unseal(made.texts[0])).sealed
+
+
+async def test_a_sealed_node_stops_waiting_for_the_outcome_of_a_rekey(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with rekeying() as (consensus, manager, shares, ceremony):
+        await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
+        consensus.fail_next(Fault.LATE)  # a second attempt would succeed
+        propose = consensus.propose
+
+        async def seal_and_propose(batch: Batch, *, timeout_s: float) -> Outcome:
+            manager.seal("test")
+            return await propose(batch, timeout_s=timeout_s)
+
+        monkeypatch.setattr(consensus, "propose", seal_and_propose)
+        assert (await give_all(ceremony, shares)).in_force == "unknown"
 
 
 async def test_shares_that_could_not_be_answered_in_time_are_not_made() -> None:
