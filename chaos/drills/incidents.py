@@ -22,8 +22,9 @@ def all_seal(world: World, shape: DrillSettings) -> Mapping[str, str]:
     """Isolate all nodes until they seal. If they would not seal on quorum loss, kill and restart them instead."""
     if shape.nodes > 1 and shape.seal_on_quorum_loss:
         parted = isolate("all").inject(world)
-        if not world.until(lambda: _all_sealed(world), FAULT_TIMEOUT_S + shape.grace_s):
-            raise FaultError("the nodes did not seal themselves")
+        timeout_s = FAULT_TIMEOUT_S + shape.grace_s
+        if not world.until(lambda: not _not_sealed(world), timeout_s) and (states := _not_sealed(world)):
+            raise FaultError(f"the isolated nodes did not seal themselves within {timeout_s:g} s: {'; '.join(states)}")
         parted.heal()
     else:
         kill("all", unseal=False).inject(world).heal()
@@ -41,11 +42,16 @@ def leader_is_lost(world: World, shape: DrillSettings) -> Mapping[str, str]:  # 
     return {"DEAD": old, "NEW": new, "NEW_CLUSTER_ADDRESS": node.cluster_address, "NEW_ADDRESS": node.api_address}
 
 
-def _all_sealed(world: World) -> bool:
-    try:
-        return all(world.cluster.probe(node_id).sys.seal_status().sealed for node_id in world.cluster.nodes)
-    except errors.HoldfastError:
-        return False
+def _not_sealed(world: World) -> list[str]:
+    """Describe each node that does not report that it is sealed."""
+    states = []
+    for node_id in world.cluster.nodes:
+        try:
+            if not world.cluster.probe(node_id).sys.seal_status().sealed:
+                states.append(f"{node_id} is unsealed")
+        except errors.HoldfastError as error:
+            states.append(f"{node_id} does not respond ({error})")
+    return states
 
 
 def _unsealed(seen: DrillObservation) -> bool:

@@ -79,7 +79,8 @@ class Relay:
         assert task is not None
         self._tasks.add(task)
         try:
-            source = await asyncio.to_thread(self._owner, writer.get_extra_info("peername")[1])
+            ports = writer.get_extra_info("peername")[1], writer.get_extra_info("sockname")[1]
+            source = await asyncio.to_thread(self._owner, *ports)
             if source is None:
                 return
             forward_link, reverse_link = Link(source, node_id), Link(node_id, source)
@@ -150,9 +151,9 @@ class Relay:
             async with self._changed:
                 await self._changed.wait_for(lambda: link not in self._cut)
 
-    def _owner(self, port: int) -> str | None:
-        """Return the node id or CLIENTS that owns the connection from this local port, or None if it is closed."""
-        inode = _inode(port)
+    def _owner(self, source_port: int, relay_port: int) -> str | None:
+        """Return the node id or CLIENTS that opened the connection between these ports, or None if it is closed."""
+        inode = _inode(source_port, relay_port)
         if inode is None:
             return None
         socket_name = f"socket:[{inode}]"
@@ -165,14 +166,17 @@ class Relay:
         return CLIENTS
 
 
-def _inode(port: int) -> str | None:
-    """Return the inode of the connected loopback socket with this local port. gRPC connects from IPv6 sockets."""
-    local = f"{socket.htonl(0x7F000001):08X}:{port:04X}"
+def _inode(local_port: int, remote_port: int) -> str | None:
+    """Return the inode of the loopback socket that connects these ports. gRPC connects from IPv6 sockets.
+
+    The local port alone is ambiguous: the kernel gives the same port to connections with different destinations.
+    """
+    local, remote = (f"{socket.htonl(0x7F000001):08X}:{port:04X}" for port in (local_port, remote_port))
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         with contextlib.suppress(FileNotFoundError), open(table, encoding="ascii") as file:
             for line in file:
                 fields = line.split()
-                if fields[1].endswith(local) and fields[9] != "0":
+                if fields[1].endswith(local) and fields[2].endswith(remote) and fields[9] != "0":
                     return fields[9]
     return None
 
