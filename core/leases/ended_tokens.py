@@ -115,6 +115,8 @@ class EndedTokens:
         wrapped = f"{wrapping_prefix(scope)}/{token_hash}"
         if await txn.get(wrapped) is not None:  # a wrapping token that was never unwrapped
             txn.delete(wrapped)
+        if await view.get(f"child-created/{token_hash}") is not None:
+            view.delete(f"child-created/{token_hash}")
         view.delete(f"ended/{token_hash}")
         return True
 

@@ -1,6 +1,7 @@
 """The life of tokens: made within bounds, renewed, used up, revoked with all below them, at once."""
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -126,6 +127,37 @@ async def test_children_of_a_token_revoked_alone_go_on_as_orphans(node: CoreNode
     assert await valid(node, child)
     assert await valid(node, grandchild)
     assert (await node.ask("read", "auth/token/lookup-self", token=child))["orphan"]
+
+
+@pytest.mark.parametrize("head_start", range(12))
+async def test_every_child_that_is_acknowledged_during_revoke_orphan_becomes_an_orphan(head_start: int) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/policies/acl/all", {"policy": ALL})
+    top = await make(node, policies=["all"])
+    children = [await make(node, token=top)]
+
+    async def create_until_revoked() -> None:
+        with contextlib.suppress(Unauthenticated):
+            while len(children) < 200:
+                children.append(await make(node, token=top))
+
+    async def revoke() -> None:
+        for _ in range(head_start):
+            await asyncio.sleep(0)
+        await node.ask("update", "auth/token/revoke-orphan", {"token": top})
+
+    await asyncio.gather(create_until_revoked(), create_until_revoked(), revoke())
+    assert len(children) < 200, "the revocation waited until no more children were created"
+    for child in children:
+        assert (await node.ask("read", "auth/token/lookup-self", token=child))["orphan"]
+
+
+@in_node
+async def test_siblings_are_created_without_conflicts(node: CoreNode) -> None:
+    top = await make(node, policies=["all"])
+    before = len(node.consensus.proposed)
+    await asyncio.gather(*(make(node, token=top) for _ in range(20)))
+    assert len(node.consensus.proposed) - before == 20
 
 
 @in_node
