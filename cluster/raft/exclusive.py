@@ -42,7 +42,7 @@ class Exclusion:
         """
         if self.holder is asyncio.current_task():
             if self._term() != self._held_in_term:
-                raise Conflict("the leader changed during the operation, so nothing was changed: retry")
+                raise Conflict("the leader changed during the operation: retry")
             return timeout_s
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s

@@ -22,7 +22,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import PendingKey, wrap
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, OutcomeUnknown
 from holdfast.server.config import parse_address
 from holdfast.server.replication import activation, secondary_token
 from holdfast.server.replication.activation import ActivationRequest, ActivationResponse
@@ -162,9 +162,17 @@ class Enrolment:
             random_bytes=self._runtime.random_bytes,
         )
         transitions = self._replication.transitions
-        replication_state = await transitions.follow(
-            response.site, response.epochs, response.secondary_id, adopt_keys, mode, response.upstream
-        )
+        try:
+            replication_state = await transitions.follow(
+                response.site, response.epochs, response.secondary_id, adopt_keys, mode, response.upstream
+            )
+        except (OutcomeUnknown, Fatal):
+            raise
+        except HoldfastError as error:  # not retryable: the primary would reject the token
+            raise FailedPrecondition(
+                f"{error.message}. The secondary token has been used: before the next attempt, revoke the secondary"
+                f" {response.secondary_id!r} at the primary and generate a new token"
+            ) from None
         await self._seal.refresh()
         return replication_state
 
