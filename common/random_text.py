@@ -1,20 +1,18 @@
-"""Random identifiers and secrets that are safe as command-line arguments."""
+"""Random identifiers, names and passwords."""
 
 from __future__ import annotations
 
 import string
 from collections.abc import Callable
 
-_ALPHABET = string.digits + string.ascii_letters
+LETTERS = string.ascii_letters + string.digits
+"""5.95 bits per character. Unlike base64url text, these never start with "-", which a command parses as an option."""
 
 
-def alphanumeric(random_bytes: Callable[[int], bytes], length: int) -> str:
-    """Return random letters and digits, with 5.95 bits per character.
-
-    Unlike base64url text, the result never starts with "-", which a command would parse as an option.
-    """
-    number, characters = int.from_bytes(random_bytes(length)), []  # the spare bits make the bias negligible
-    for _ in range(length):
-        number, index = divmod(number, len(_ALPHABET))
-        characters.append(_ALPHABET[index])
-    return "".join(characters)
+def random_text(length: int, random_bytes: Callable[[int], bytes], letters: str = LETTERS) -> str:
+    """Return a string of uniformly random characters from `letters`."""
+    found, count = "", len(letters)
+    limit = 256 - 256 % count
+    while len(found) < length:
+        found += "".join([letters[byte % count] for byte in random_bytes(2 * length) if byte < limit])
+    return found[:length]

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from holdfast.common.random_text import alphanumeric
+from holdfast.common.random_text import random_text
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Text
@@ -47,7 +47,7 @@ async def _lock(ctx: HandlerContext, tree: StorageView) -> Response:
     txn, table, path = await _target(ctx, tree)
     if table.by_path[path].lock is not None:
         raise FailedPrecondition("the namespace is already locked: unlock it with its unlock key or with a root token")
-    key = alphanumeric(ctx.random_bytes, KEY_CHARS)
+    key = random_text(KEY_CHARS, ctx.random_bytes)
     store_lock(txn, table, path, hash_key(key))
     return Response(data={"unlock_key": key})
 

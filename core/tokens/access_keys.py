@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.common.random_text import alphanumeric
+from holdfast.common.random_text import random_text
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
@@ -73,7 +73,7 @@ async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: Ba
     token = await store.by_token(view, created.auth["client_token"], now=ctx.now, mounted=ctx.auth_mounts)
     assert token is not None, "the token was just created"
     name = store.access_key_name(token)
-    secret = alphanumeric(ctx.random_bytes, SECRET_CHARS)
+    secret = random_text(SECRET_CHARS, ctx.random_bytes)
     key = AccessKey(secret=secret, token=created.auth["client_token"], period_s=token.entry.period_s)
     view.put(f"access-key/{name}", msgspec.msgpack.encode(key))
     auth_fields = ("accessor", "policies", "lease_duration", "renewable", "entity_id")

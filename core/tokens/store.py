@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from holdfast.common.random_text import alphanumeric
+from holdfast.common.random_text import random_text
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
 from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
@@ -318,7 +318,7 @@ def store(view: StorageView, known: AuthenticatedToken, entry: TokenEntry) -> No
 
 def new_accessor(random_bytes: Callable[[int], bytes]) -> str:
     """Generate an accessor."""
-    return alphanumeric(random_bytes, ACCESSOR_CHARS)
+    return random_text(ACCESSOR_CHARS, random_bytes)
 
 
 async def is_valid(view: StorageView, entry: TokenEntry, now: datetime, mounted: Container[str] = ()) -> bool:

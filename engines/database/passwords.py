@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from holdfast.common.random_text import random_text
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.database.records import Config
 from holdfast.engines.database.statements import SQL_QUOTE_CHARACTERS

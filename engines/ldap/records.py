@@ -16,9 +16,9 @@ from typing import Self
 
 import msgspec
 
+from holdfast.common.random_text import random_text
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
-from holdfast.core.plugin.helpers.credentials.usernames import random_text
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext

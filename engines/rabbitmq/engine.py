@@ -14,6 +14,7 @@ from typing import Any, ClassVar
 import msgspec
 
 from holdfast.common import insecure, json_codec
+from holdfast.common.random_text import random_text
 from holdfast.core.plugin import (
     Act,
     Boolean,
@@ -217,7 +218,7 @@ class RabbitmqEngine:
         password = (
             await ctx.make_password(connection.password_policy)
             if connection.password_policy
-            else usernames.random_text(_PASSWORD_LENGTH, ctx.random_bytes)
+            else random_text(_PASSWORD_LENGTH, ctx.random_bytes)
         )
 
         async def make(context: ActContext) -> None:

@@ -4,7 +4,7 @@ import random
 import re
 import string
 
-from holdfast.common.random_text import alphanumeric
+from holdfast.common.random_text import random_text
 from holdfast.core.tokens import new_accessor
 
 
@@ -17,5 +17,5 @@ def test_an_accessor_has_24_letters_and_digits_as_in_vault() -> None:
 
 def test_every_character_occurs_at_every_position() -> None:
     random_bytes = random.Random(1).randbytes
-    columns = [set(column) for column in zip(*(alphanumeric(random_bytes, 40) for _ in range(2000)), strict=True)]
+    columns = [set(column) for column in zip(*(random_text(40, random_bytes) for _ in range(2000)), strict=True)]
     assert columns == [set(string.ascii_letters + string.digits)] * 40

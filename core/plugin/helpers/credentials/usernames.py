@@ -23,9 +23,8 @@ from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget, Expanding
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.gotemplate.values import text as to_text
+from holdfast.common.random_text import random_text
 from holdfast.proto.errors import InvalidArgument
-
-LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
 _LENGTH_MAX = 200
 _UNFIT = re.compile(r"[^A-Za-z0-9_.@-]")
@@ -83,15 +82,6 @@ def filled(template: str, facts: TemplateData) -> str:
         return parsed.render(data, Budget.proportional(template, data))
     except TemplateError as error:
         _refuse(f"is invalid: {error.message} (available fields: {', '.join(f'.{name}' for name in sorted(data))})")
-
-
-def random_text(length: int, random_bytes: Callable[[int], bytes], letters: str = LETTERS) -> str:
-    """Return a string of uniformly random characters from `letters`."""
-    found = ""
-    limit = 256 - 256 % len(letters)
-    while len(found) < length:
-        found += "".join(letters[byte % len(letters)] for byte in random_bytes(2 * length) if byte < limit)
-    return found[:length]
 
 
 def _repeated(byte: int, size: int) -> bytes:
