@@ -214,8 +214,10 @@ async def test_the_policy_of_wrapping_tokens_can_be_read_and_not_changed() -> No
 
 async def test_a_cubbyhole_is_its_token_s_own_and_gone_with_it() -> None:
     rig = await LeaseRig().start()
+    await token_of(rig)  # its first child gives the root token one more record
     before = len(rig.node.consensus.records)
     one, other = await token_of(rig), await token_of(rig)
+    await rig.ask("update", "auth/token/create", token=one)
     await rig.ask("update", "cubbyhole/a/b", {"x": 1}, token=one)
     assert await rig.ask("read", "cubbyhole/a/b", token=one) == {"x": 1}
     assert await rig.ask("list", "cubbyhole", token=one) == {"keys": ["a/"]}
