@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
 from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
@@ -83,7 +85,10 @@ class Catalog:
         )
 
     async def changes(self, txn: Transaction) -> list[Change]:
-        """All unreplicated changes. Namespaces and mounts come first, because the others depend on them."""
+        """All unreplicated changes. Namespaces and mounts come first, because the others depend on them.
+
+        Orphaned tokens come next, because the cleanup after a parent's revocation revokes its remaining children.
+        """
         found: list[Change] = []
         for (area, namespace, name), paths in self._areas.items():
             scope = self._scope(namespace)
@@ -93,9 +98,12 @@ class Catalog:
                 found += await self._of_tokens(area, scope, paths, txn)
             elif name == "lease":
                 found += self._of_leases(area, paths)
+            elif area == STATE_PATH:
+                found.append(self._change(IMPORT_PATH, "system", self._plan_import_state))
             elif name not in (MOUNTS_NAME, TABLE_NAME, "versions"):  # the last is the history of node versions
                 found += self._of_core(area, scope, name, paths)
-        return [*self._of_namespaces(), *self._of_mount_tables(), *sorted(found, key=lambda change: change.path)]
+        found.sort(key=lambda change: (not change.orphans, change.path))
+        return [*self._of_namespaces(), *self._of_mount_tables(), *found]
 
     def _scope(self, uuid: str) -> Scope:
         return self._scopes.get(uuid) or Scope("", uuid, f"ns/{uuid}/")
@@ -183,6 +191,13 @@ class Catalog:
     async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:
         return _require(await planner(txn), "namespace", present=await txn.get(scope.shared(MOUNTS_NAME)) is not None)
 
+    async def _plan_import_state(self, txn: Transaction) -> Plan | None:
+        """Re-apply only a later phase. An earlier one would stop the service or reopen the import paths."""
+        phases, retained = list(Phase), decode_state(self._retained.value(STATE_PATH))
+        if phases.index(retained.phase) <= phases.index((await import_state(txn)).phase):
+            return None
+        return await plan_records(self._retained, "", [STATE_PATH], txn)
+
     async def _of_tokens(self, area: str, scope: Scope, paths: list[str], txn: Transaction) -> list[Change]:
         indexes: dict[str, list[str]] = defaultdict(list)
         for path in paths:
@@ -201,7 +216,9 @@ class Catalog:
                 indexes[token_hash].append(access_key)
             plan = partial(credentials.plan_token, self._retained, area, token_hash, indexes[token_hash])
             api_path = f"{scope.path}auth/token/accessors/{entry.accessor}"
-            found.append(self._change(api_path, "token", partial(self._plan_in_namespace, scope, plan)))
+            change = self._change(api_path, "token", partial(self._plan_in_namespace, scope, plan))
+            had_parent = any(index.startswith(f"{area}/child/") for index in indexes[token_hash])
+            found.append(replace(change, orphans=entry.orphan and had_parent))
         if self._retained.value(f"{area}/salt") is not None:  # a salt is deleted only together with its namespace
             found += self._of_core(area, scope, "token", ["salt"])
         return found

@@ -57,12 +57,14 @@ class Change:
 
     path: the API path, with its namespace.
     plan: returns how to re-apply it, or None if the present state already includes the change.
+    orphans: whether it detaches a token from its parent.
     """
 
     path: str
     kind: str
     epoch: str
     plan: Callable[[Transaction], Awaitable[Plan | None]]
+    orphans: bool = False
 
 
 async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:

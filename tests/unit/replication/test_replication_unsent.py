@@ -14,6 +14,7 @@ from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
+from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.engines.kv.erasures import may_be_erased
 from holdfast.engines.pki import PkiEngine
@@ -351,3 +352,52 @@ async def test_reapplied_purges_and_destroys_are_logged_for_point_in_time_restor
         True,
         False,
     ]
+
+
+async def test_the_children_of_a_token_that_was_revoked_alone_are_orphaned_before_its_cleanup(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    tokens = [await london.auth("auth/token/create") for _ in range(8)]
+    parent = min(tokens, key=lambda token: token["accessor"])["client_token"]  # changes are sorted by accessor
+    children = [await london.token_by("auth/token/create", token=parent) for _ in range(20)]
+    await sites.promote()
+    await london.ask("update", "auth/token/revoke-orphan", {"token": parent})
+    commit = sites.commit
+
+    async def commit_and_clean_up(batch: Batch) -> bool:
+        committed, cleanup = await commit(batch), Transaction(paris.consensus, paris.barrier)
+        await EndedTokens().run_step(cleanup, paris.runtime.now())
+        if cleanup.writes:
+            assert await commit(cleanup.batch())
+        return committed
+
+    monkeypatch.setattr("holdfast.server.replication.unsent.service.BATCH_CHANGES", 1)
+    monkeypatch.setattr(sites, "commit", commit_and_clean_up)
+    assert not (await sites.unsent.apply()).skipped
+
+    for child in children:
+        assert (await paris.ask("read", "auth/token/lookup-self", token=child))["orphan"]
+    with pytest.raises(Unauthenticated):
+        await paris.ask("read", "auth/token/lookup-self", token=parent)
+
+
+@pytest.mark.parametrize(
+    ("at_london", "at_paris"), [(["finish"], ["finish", "activate"]), (["finish", "activate"], ["finish"])]
+)
+async def test_an_unsent_import_state_can_activate_and_never_undoes_an_activation(
+    at_london: list[str], at_paris: list[str]
+) -> None:
+    sites, digest = await Failover.start(), {"digest": "a" * 64}
+    await sites.london.ask("delete", "sys/mounts/secret")
+    await sites.london.ask("update", "sys/import/begin", digest)
+    await sites.promote()
+    for node, steps in ((sites.london, at_london), (sites.paris, at_paris)):
+        for step in steps:
+            await node.ask("update", f"sys/import/{step}", digest if step == "finish" else {})
+
+    await sites.unsent.apply("sys", force=True)
+
+    assert (await sites.paris.ask("read", "sys/import"))["state"] == "active"
+    assert await sites.listed() == {}
