@@ -13,10 +13,10 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import key_policy
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import Conflict, FailedPrecondition
+from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument
 from holdfast.storage import key_wrapping
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch, Precondition, Put
+from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import CLEAR_NAMES_END
 from holdfast.storage.transaction import Transaction
@@ -39,8 +39,8 @@ async def key_adoption_batch(
     """Return the batch that lets this cluster decrypt another cluster's data with its own root key.
 
     The batch is empty if the cluster already has the keys. A performance secondary also keeps its tokens and leases.
-    Raises Corruption if `shared_key` does not unwrap the keyring, and InvalidArgument if there are too many tokens and
-    leases.
+    Raises Corruption if `shared_key` does not unwrap the keyring, and FailedPrecondition if there are too many tokens
+    and leases.
 
     keyring: the wrapped keyring that all clusters share.
     shared_key: its wrapping key.
@@ -73,6 +73,11 @@ async def key_adoption_batch(
             if value is not None:
                 after.put(path, value)
         reencrypted = after.batch()
+    except InvalidArgument:
+        raise FailedPrecondition(
+            "this cluster has too many tokens, leases and other local records to re-encrypt with the primary's keys"
+            f" (over {MAX_BATCH_BYTES} bytes): revoke tokens and leases here, or use a new cluster"
+        ) from None
     finally:
         barrier.close()
     old = [key for key, _ in raft.state.stored_after(CLEAR_NAMES_END, FIRST_KEYS[mode])]

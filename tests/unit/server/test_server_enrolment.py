@@ -14,6 +14,7 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.server.replication import activation, enrolment, secondary_token
 from holdfast.server.replication.activation import ActivationResponse
+from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.feature_level import FeatureLevel
 
 
@@ -58,3 +59,12 @@ async def test_the_error_says_that_the_token_is_used_and_its_advice_works(monkey
         await transitions.revoke("paris")
         await follow_with_a_new_token()
         await paris.catch_up(london)
+
+
+@virtual
+async def test_a_cluster_with_too_much_data_of_its_own_is_told_what_to_remove() -> None:
+    async with keyed_clusters("london", "rome") as (london, rome):
+        for name in "ab":
+            await rome.put(f"local/token/id/{name}", bytes(MAX_BATCH_BYTES // 2))
+        with pytest.raises(FailedPrecondition, match=r"too many tokens.*use a new cluster"):
+            await rome.follow(london, Mode.PERFORMANCE)
