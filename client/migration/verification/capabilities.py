@@ -13,6 +13,7 @@ _PATHS_PER_REQUEST = 200
 _ANY_NAME = "verify"
 _DIRECTIVE = re.compile(r"\{\{\s*(.*?)\s*\}\}")
 _QUOTED_PATH = re.compile(r'\bpath\s+"([^"]*)"')
+_LIST_NEEDS_SUDO = re.compile(r"(^|/)(sys/leases/lookup|auth/token/accessors)/")
 
 _UNUSED = frozenset(("recover", "scan", "subscribe"))
 """Capabilities for features that Holdfast lacks."""
@@ -67,5 +68,16 @@ def read_capabilities(store: Store, namespace: str, accessor: str, paths: list[s
         data = store.look_up(f"{namespace}sys/capabilities-accessor", accessor=accessor, paths=chunk)
         if data is None:
             return None
-        capabilities |= {path: (frozenset(data[path]) - _UNUSED) or frozenset(("deny",)) for path in chunk}
+        capabilities |= {path: _select_effective(path, data[path]) or frozenset(("deny",)) for path in chunk}
     return capabilities
+
+
+def _select_effective(path: str, reported: Iterable[str]) -> frozenset[str]:
+    """Return the reported capabilities that decide a request on the path.
+
+    For a folder, Vault reports the rule that decides a LIST: `*` for `cubbyhole/`, even with a rule on `cubbyhole/*`.
+    That rule does not decide other operations, which are compared on a name in the folder.
+    """
+    if not path.endswith("/"):
+        return frozenset(reported) - _UNUSED
+    return frozenset(reported) & ({"list", "sudo"} if _LIST_NEEDS_SUDO.search(path) else {"list"})

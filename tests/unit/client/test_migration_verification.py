@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from holdfast.client.migration.verification.capabilities import read_capabilities
 from holdfast.client.migration.verification.comparison import Comparison
 from holdfast.client.migration.verification.mounts import compare_mount
 from holdfast.proto.errors import FailedPrecondition
@@ -61,3 +62,24 @@ def test_a_static_role_without_a_password_differs_only_if_vault_has_one(password
     role = {"m/static-role/bob": {"username": "bob"}}
     vault = role | {"m/static-cred/bob": {"username": "bob", "password": password}}
     assert find_problems("ldap", vault, role | {"m/static-cred/bob": FailedPrecondition("not rotated")}) == problems
+
+
+@pytest.mark.parametrize(
+    ("path", "in_vault", "in_cluster", "is_same"),
+    [
+        ("cubbyhole/", ["list", "read", "sudo"], ["delete", "list", "read"], True),
+        ("secret/a/", ["read"], ["deny"], True),
+        ("secret/a/", ["list", "read"], ["read"], False),
+        ("secret/a/b", ["list", "read"], ["delete", "list", "read"], False),
+        ("sys/leases/lookup/", ["list"], ["list", "sudo"], False),
+        ("team/auth/token/accessors/", ["list"], ["list", "sudo"], False),
+    ],
+)
+def test_only_the_permission_to_list_a_folder_is_compared(
+    path: str, in_vault: list[str], in_cluster: list[str], is_same: bool
+) -> None:
+    vault, cluster = (
+        read_capabilities(Responses({"sys/capabilities-accessor": {path: granted}}), "", "accessor", [path])
+        for granted in (in_vault, in_cluster)
+    )
+    assert (vault == cluster) is is_same
