@@ -10,6 +10,7 @@ from support.interrupted import nothing_is_left
 from support.kube_server import ADMIN, KubeServer, kube_server
 from support.kubernetes_samples import RULES
 from support.mounted_rig import MountedRig
+from support.running import eventually
 
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -43,6 +44,16 @@ def objects(server: KubeServer) -> set[str]:
     return found
 
 
+def may_list_pods(server: KubeServer, namespace: str, token: str) -> bool:
+    try:
+        return server.ask(f"/api/v1/namespaces/{namespace}/pods", token=token)["items"] == []
+    except HTTPError as error:
+        error.close()
+        if error.code != 403:
+            raise
+        return False
+
+
 async def test_a_token_may_do_what_the_role_says_until_the_lease_ends(kubernetes: KubeServer) -> None:
     rig = await MountedRig(KubernetesEngine()).begin(written(kubernetes, web=MADE))
     await rig.ask("read", "kubernetes/check")
@@ -52,10 +63,8 @@ async def test_a_token_may_do_what_the_role_says_until_the_lease_ends(kubernetes
     claims = jwt.decode(token, options={"verify_signature": False})
     assert claims["sub"] == f"system:serviceaccount:shop:{given.data['service_account_name']}"
     assert claims["exp"] - claims["iat"] == given.lease_duration_s == 1200
-    assert kubernetes.ask("/api/v1/namespaces/shop/pods", token=token)["items"] == []
-    with pytest.raises(HTTPError, match="403") as refused:
-        kubernetes.ask("/api/v1/namespaces/default/pods", token=token)
-    refused.value.close()
+    eventually(lambda: may_list_pods(kubernetes, "shop", token), "the authorizer's cache has the new binding")
+    assert not may_list_pods(kubernetes, "default", token)
     assert len(objects(kubernetes)) == 3
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
     await rig.keep()

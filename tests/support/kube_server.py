@@ -28,13 +28,17 @@ class KubeServer:
 
     def ask(self, path: str, body: dict[str, Any] | None = None, token: str = ADMIN) -> dict[str, Any]:
         """As its administrator, unless another's token is given."""
+        return dict(json.loads(self.read(path, body, token)))
+
+    def read(self, path: str, body: dict[str, Any] | None = None, token: str = ADMIN) -> bytes:
+        """Like `ask`, but return the response body unparsed."""
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         request = urllib.request.Request(
             f"{self.url}{path}", None if body is None else json.dumps(body).encode(), headers
         )
         trust = ssl.create_default_context(cadata=self.ca_pem)
         with urllib.request.urlopen(request, context=trust, timeout=30) as answer:
-            return dict(json.loads(answer.read()))
+            return bytes(answer.read())
 
     def token(self, account: str, audience: str = "") -> str:
         """One of a service account in the namespace default, which is made first."""
@@ -88,6 +92,7 @@ def kube_server(folder: Path) -> Iterator[KubeServer]:
                 server = KubeServer(f"https://127.0.0.1:{port}", certificate.read_text())
                 try:
                     server.ask("/api/v1/namespaces/default")
+                    server.read("/readyz")  # the built-in roles are created after the server starts to respond
                     break
                 except urllib.error.HTTPError as error:
                     error.close()
