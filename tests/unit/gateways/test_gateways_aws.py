@@ -190,6 +190,7 @@ async def test_an_access_key_works_in_its_namespace_and_goes_with_its_token() ->
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/namespaces/team")
     for namespace in ("", "team"):
+        await node.ask("update", "auth/token/create")  # its first child gives the root token one more record
         records = len(node.consensus.records)
         made = await node.ask("update", "auth/token/access-key", {"policies": ["x"]}, namespace=namespace)
         assert made["access_key_id"].isalnum()
