@@ -2,6 +2,7 @@
 receiver that is killed in the middle of it starts again."""
 
 import pytest
+from support.fork_server import snapshots_incomplete
 from support.running import Running, assert_nothing_lost, eventually, own_cluster
 from support.trimmed import away_until_trimmed, events, prepare, with_small_tail
 
@@ -55,11 +56,12 @@ def test_a_receiver_killed_in_the_middle_is_served_again_and_nothing_is_lost(run
     away = away_until_trimmed(running, "second", writes=3200, size=6000)
     [writer] = running.writers("meanwhile", nodes=[node for node in running.cluster.nodes if node is not away])
     installed = len(events(away, "snapshot_installed"))
-    for _ in range(3):
-        begun = len(events(away, "snapshot_reception_begins"))
-        away.start()
-        eventually(lambda begun=begun: len(events(away, "snapshot_reception_begins")) > begun, "a reception begins")
-        away.kill()  # at once: in a second it would have everything
+    with snapshots_incomplete(away):
+        for _ in range(3):
+            begun = len(events(away, "snapshot_reception_begins"))
+            away.start()
+            eventually(lambda begun=begun: len(events(away, "snapshot_reception_begins")) > begun, "a reception begins")
+            away.kill()
     running.restart([away])
     eventually(lambda: len(events(away, "snapshot_installed")) > installed, "the snapshot is installed")
     writer.stop()

@@ -4,6 +4,7 @@ acknowledged is lost, it is served in the end, and all replicas are the same."""
 import time
 
 import pytest
+from support.fork_server import snapshots_incomplete
 from support.replicas import assert_all_equal
 from support.running import Running, assert_nothing_lost, eventually, own_cluster
 from support.trimmed import away_until_trimmed, events, prepare
@@ -49,11 +50,12 @@ def test_everybody_and_then_the_sender_is_killed_while_a_snapshot_is_sent(
         recovered_s.append(time.monotonic() - began_s)
         led_s.append(time.monotonic() - unsealed_s)
 
-    for _ in range(ALL_KILLS):
-        kill_while_receiving(everybody=True, receiver=True)
-    for _ in range(SENDER_KILLS - 1):
-        kill_while_receiving(everybody=False, receiver=True)
-    kill_while_receiving(everybody=False, receiver=False)  # it goes on with the next leader
+    with snapshots_incomplete(away):
+        for _ in range(ALL_KILLS):
+            kill_while_receiving(everybody=True, receiver=True)
+        for _ in range(SENDER_KILLS - 1):
+            kill_while_receiving(everybody=False, receiver=True)
+        kill_while_receiving(everybody=False, receiver=False)  # it goes on with the next leader
     eventually(lambda: len(events(away, "snapshot_installed")) > installed, "the snapshot is installed")
     running.unseal(away)
     checked = assert_nothing_lost(running, writers)

@@ -19,10 +19,13 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import Any, Self
 
 from holdfast.client import local_node
+from holdfast.cluster.raft.messages import SnapshotChunk
+from holdfast.cluster.raft.snapshot_receiver import SnapshotReceiver
 from holdfast.server.config import raft_timing
 from holdfast.server.main import main
 
@@ -33,6 +36,7 @@ FIRST = 5
 """How much nicer than the nodes the tests are that start them."""
 
 _PATIENT = "HOLDFAST_TESTS_PATIENT"
+_SNAPSHOT_HOLD_FILE = "HOLDFAST_TESTS_SNAPSHOT_HOLD_FILE"
 
 _spawn = local_node._spawn
 
@@ -42,6 +46,31 @@ def patient(nodes: Iterable[local_node.LocalNode]) -> None:
     for seconds."""
     for node in nodes:
         node.environment[_PATIENT] = "1"
+
+
+@contextlib.contextmanager
+def snapshots_incomplete(node: local_node.LocalNode) -> Iterator[None]:
+    """Have a stopped node lose the last chunk of every snapshot until the block ends, so that a kill interrupts the
+    transfer however late it comes. The sender repeats the chunk."""
+    assert not node.running, "a node reads its environment when it starts"
+    hold_file = node.directory / "hold-snapshots"
+    hold_file.touch()
+    node.environment[_SNAPSHOT_HOLD_FILE] = str(hold_file)
+    try:
+        yield
+    finally:
+        hold_file.unlink()
+
+
+def _drop_last_chunks(hold_file: Path) -> None:
+    """In a node: ignore the last chunk of a snapshot while the file exists."""
+    receive = SnapshotReceiver.received
+
+    def received(receiver: SnapshotReceiver, sender: str, chunk: SnapshotChunk) -> None:
+        if not (chunk.digest and hold_file.exists()):
+            receive(receiver, sender, chunk)
+
+    SnapshotReceiver.received = received  # type: ignore[assignment, method-assign]
 
 
 class ForkedNode(subprocess.Popen[bytes]):
@@ -166,6 +195,8 @@ def _main() -> None:
         if _PATIENT in os.environ:
             node: Any = importlib.import_module("holdfast.server.node")
             node.raft_timing = lambda config: raft_timing(config).with_election_timeout(8.0)
+        if hold_file := os.environ.get(_SNAPSHOT_HOLD_FILE):
+            _drop_last_chunks(Path(hold_file))
         for sys.argv[1:] in job["commands"]:
             try:
                 main()
