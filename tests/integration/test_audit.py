@@ -118,8 +118,11 @@ def test_a_leader_that_cannot_audit_hands_leadership_on(running: Running, logs: 
     folder.rename(folder.with_name("away"))
     try:
         with running.client() as client:
-            eventually(lambda: client.kv.put("after", {"n": 1}), "a node that can audit takes the write")
-        eventually(lambda: running.cluster.leader() not in (None, before), "another node leads")
+            # Each check writes: a node that is elected again steps down only when it fails to audit a request.
+            eventually(
+                lambda: client.kv.put("after", {"n": 1}) and running.cluster.leader() not in (None, before),
+                "another node takes the write and leads",
+            )
     finally:
         folder.with_name("away").rename(folder)
     with running.client(before.api_address) as client:
