@@ -231,6 +231,7 @@ class _Supervisor:
     _retry_at_s: the clock time at which to retry a failed read.
     _problem: the error of that read.
     _replacing: whether no program is currently running to receive a signal.
+    _held: the signals that arrived while the program is being started, or None at other times.
     _ended: the terminating signal that was received, or 0 while changes should still restart the program.
     _finished: set when the program has exited for the last time, which ends the thread.
     """
@@ -257,6 +258,7 @@ class _Supervisor:
         self._retry_at_s = math.inf
         self._problem = ""
         self._replacing = True
+        self._held: list[int] | None = None
         self._ended = 0
         self._finished = threading.Event()
 
@@ -294,6 +296,10 @@ class _Supervisor:
                 return int(process.returncode)
 
     def _start(self, variables: Mapping[str, str]) -> subprocess.Popen[bytes]:
+        self._held = held = []  # on a busy machine, the program can be ready for signals before Popen returns
+        self._replacing = False
+        if self._ended:
+            held.append(self._ended)
         try:
             with ignoring(self._ignored):
                 self._process = process = subprocess.Popen(  # noqa: S603  (the person says what to run)
@@ -303,9 +309,9 @@ class _Supervisor:
             raise LocalError(f"cannot run {self._command[0]}: {error.strerror}.", field="command") from None
         with contextlib.suppress(WatcherGone, OSError):  # some sandboxes have no pidfds
             kill_on_exit(process.pid)
-        self._replacing = False
-        if self._ended:
-            process.send_signal(self._ended)
+        self._held = None
+        for number in dict.fromkeys(held):
+            process.send_signal(number)
         threading.Thread(target=self._wait, args=(process,), daemon=True).start()
         return process
 
@@ -350,7 +356,9 @@ class _Supervisor:
             self._ended = number
         if number in TERMINAL_SIGNALS and is_in_foreground():
             return  # the terminal already sent it to the program
-        if not self._replacing and self._process is not None and self._process.poll() is None:
+        if self._held is not None:
+            self._held.append(number)
+        elif not self._replacing and self._process is not None and self._process.poll() is None:
             self._process.send_signal(number)
 
 

@@ -97,16 +97,22 @@ def test_the_command_ends_by_the_signal_that_ended_it(running: Running, tmp_path
 
 @KINDS
 def test_it_ends_when_the_command_is_killed(running: Running, tmp_path: Path, kind: list[str]) -> None:
-    words = [*kind, "--", sys.executable, "-c", "import os, sys; print(os.getpid(), flush=True); sys.stdin.read()"]
-    with started(running, tmp_path, *words) as process:
+    program = "import os; print(os.getpid(), flush=True)" + ECHO.format("SIGUSR1")
+    with started(running, tmp_path, *kind, "--", sys.executable, "-c", program) as process:
         assert process.stdout is not None
         number = int(process.stdout.readline())
+        assert process.stdout.readline() == "ready\n"
+        process.send_signal(signal.SIGUSR1)  # forwarded only after the program is registered with the watcher
+        assert process.stdout.readline() == "got it\n"
         process.kill()
-        eventually(lambda: not Path(f"/proc/{number}/cmdline").exists() or _is_dead(number), "the program ends")
+        eventually(lambda: _is_dead(number), "the program ends", 30)  # sooner than its alarm would end it
 
 
 def _is_dead(number: int) -> bool:
-    return ") Z " in Path(f"/proc/{number}/stat").read_text()
+    try:
+        return ") Z " in Path(f"/proc/{number}/stat").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
 
 
 def test_the_agents_program_ignores_what_the_agent_was_started_to_ignore(running: Running, tmp_path: Path) -> None:

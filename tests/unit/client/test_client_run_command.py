@@ -134,6 +134,23 @@ def test_a_signal_that_the_terminal_sends_to_all_is_not_passed_on(
     assert sent == ([signal.SIGTERM] if in_front else [signal.SIGINT, signal.SIGTERM])
 
 
+@pytest.mark.parametrize(
+    ("number", "in_front", "ended_by"),
+    [(signal.SIGUSR1, False, signal.SIGUSR1), (signal.SIGINT, True, signal.SIGTERM)],
+    ids=["forwarded", "sent by the terminal"],
+)
+def test_a_signal_that_arrives_while_the_program_starts_reaches_it_once(
+    monkeypatch: pytest.MonkeyPatch, number: int, ended_by: int, *, in_front: bool
+) -> None:
+    app = mock.Mock(environment=os.environ)
+    supervisor = run._Supervisor(app, mock.Mock(), dict, threading.Event(), ["sleep", "600"], "restart")
+    monkeypatch.setattr(run, "is_in_foreground", lambda: in_front)
+    monkeypatch.setattr(run, "kill_on_exit", lambda _pid: supervisor._forward_signal(number, None))
+    with supervisor._start({}) as process:
+        process.terminate()
+    assert process.returncode == -ended_by
+
+
 def renewals(
     ttl: int, *answers: int | Exception, uses: int = 0, renewable: bool = True
 ) -> tuple[list[float], list[str]]:
