@@ -44,6 +44,9 @@ PROBE_S = 30.0
 SNAPSHOT_S = 300.0
 """The timeout for installing a snapshot."""
 
+SPARE_TRANSFERS = 3
+"""How many snapshot transfers are repeated because they ended before a write was measured, as on a busy machine."""
+
 
 @dataclass(frozen=True)
 class Plan:
@@ -246,31 +249,39 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
     fills = max(1, plan.state_mib * MIB // FILL_VALUE_BYTES)
     leader.ask("write", operations=fills, concurrency=FILL_AT_ONCE, value_bytes=FILL_VALUE_BYTES, keys=fills)
     foreground = {"concurrency": plan.foreground, "value_bytes": plan.value_bytes}
-    without, during, took = _Run(), _Run(), []
-    for _ in range(plan.snapshots):
+    without, during, took = _Run(), _Run(), list[float]()
+    transfers = 0
+    while len(took) < plan.snapshots:
+        if (transfers := transfers + 1) > plan.snapshots + SPARE_TRANSFERS:
+            raise WorkerLost("the snapshots were installed before a write could be measured. Increase -state-mib.")
         without.add(leader.ask("write", seconds=plan.seconds, **foreground))
         away = group.others(leader)[0]
         away.kill()
         leader.ask("write", concurrency=1, seconds=AWAY_S)
         leader.ask("write", operations=2000, **foreground)  # the log is trimmed to its tail
         away.start()
-        took.append(_while_sent(leader, away, foreground, during))
+        if (took_s := _while_sent(leader, away, foreground, during)) is not None:
+            took.append(took_s)
         group.settled()
     without.add(leader.ask("write", seconds=plan.seconds, **foreground))
     name = f"write, {plan.foreground} concurrent"
     return [without.figures(f"{name}, no snapshot"), during.figures(f"{name}, snapshot sent")], took
 
 
-def _while_sent(leader: Worker, away: Worker, foreground: Mapping[str, float], run: _Run) -> float:
+def _while_sent(leader: Worker, away: Worker, foreground: Mapping[str, float], run: _Run) -> float | None:
     """Measure writes into `run` until the restarted node `away` has installed its snapshot.
 
-    Return the seconds since its restart.
+    Return the seconds since its restart, or None if no write finished in that time.
     """
-    deadline = time.monotonic() + SNAPSHOT_S
+    deadline, responses = time.monotonic() + SNAPSHOT_S, []
     while (installed := _installed(away)) is None:
-        run.add(leader.ask("write", seconds=0.5, **foreground))
+        responses.append(leader.ask("write", seconds=0.5, **foreground))
         if time.monotonic() > deadline:
             raise WorkerLost(f"no snapshot was installed within {SNAPSHOT_S:.0f} s")
+    if not any(ended <= installed for response in responses for ended, _ in response["samples"]):
+        return None
+    for response in responses:
+        run.add(response)
     run.cut(installed)
     return installed - away.started_at_s
 

@@ -27,6 +27,12 @@ RESPONSE_TIMEOUT_S = 120.0
 SETTLED_S = 60.0
 """The timeout for electing a leader and for all members to catch up."""
 
+ELECTION_TIMEOUT_S = 10
+"""The load runs in the leader's process, so a leader that stalls on a busy machine must remain the leader.
+
+The failover from a killed leader does not depend on this timeout.
+"""
+
 
 class WorkerLost(Exception):
     """A worker exited or did not respond. Its log file has the reason."""
@@ -114,10 +120,12 @@ class Group:
         """Create certificates and configuration files in `folder`. `log_tail` sets `raft.log_tail`."""
         cluster = LocalCluster.create(folder, count)
         for node in cluster.nodes:
+            config = yaml.safe_load(node.config_file.read_text())
+            config["raft"] = {"election_timeout": ELECTION_TIMEOUT_S}
+            config["seal"] = {"seal_on_quorum_loss": False}  # the default grace period limits the election timeout
             if log_tail is not None:
-                config = yaml.safe_load(node.config_file.read_text())
-                config["raft"] = {"log_tail": log_tail}
-                node.config_file.write_text(yaml.safe_dump(config))
+                config["raft"]["log_tail"] = log_tail
+            node.config_file.write_text(yaml.safe_dump(config))
         self.workers = [Worker(node) for node in cluster.nodes]
 
     def __enter__(self) -> Group:
