@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Self
 
@@ -37,11 +37,16 @@ class Request:
 
 @dataclass(frozen=True)
 class ProxyResponse:
-    """An HTTP response. `body` is an iterable of chunks if it is long or of unknown length."""
+    """An HTTP response.
+
+    body: an iterable of chunks if it is long or of unknown length.
+    after_send: called when the response has been sent, or the client has disconnected.
+    """
 
     status: int
     headers: Headers = field(default=(), repr=False)
     body: bytes | Iterable[bytes] = field(default=b"", repr=False)
+    after_send: Callable[[], None] | None = field(default=None, repr=False)
 
     def with_headers(self, *more: tuple[str, str]) -> Self:
         """Return a copy with additional headers."""

@@ -204,11 +204,8 @@ class Proxy:
             return ProxyResponse(404)
         if request.method != "POST":
             return ProxyResponse(405)
-        threading.Timer(QUIT_AFTER_S, self._quits).start()  # after this response is sent
-        return ProxyResponse(200)
+        return ProxyResponse(200, after_send=self._quits)
 
-
-QUIT_AFTER_S = 0.1
 
 _CLEARED = {"request_path": "path", "token": "token", "token_accessor": "accessor", "lease": "lease_id"}
 _JSON = (("Content-Type", "application/json"),)

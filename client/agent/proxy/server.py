@@ -189,7 +189,12 @@ class _Handler(BaseHTTPRequestHandler):
             response, self.close_connection = refusal(problem.status, str(problem)), True
         except Unreachable as problem:
             response = refusal(500, str(problem))
-        self._send(response)
+        try:
+            self._send(response)
+            self.wfile.flush()
+        finally:
+            if response.after_send is not None:
+                response.after_send()
 
     def __getattr__(self, name: str) -> Any:
         """Dispatch the `do_METHOD` lookups of the base class to `serve`."""

@@ -412,6 +412,30 @@ def test_the_agent_answers_for_itself(tmp_path: Path, node: Node) -> None:
         eventually(lambda: reported, "the agent is told to end")
 
 
+def test_the_agent_quits_only_after_it_has_sent_the_response(tmp_path: Path, node: Node) -> None:
+    quitting, received = threading.Event(), threading.Event()
+    send = server._Handler._send
+
+    def send_late(handler: Any, response: ProxyResponse) -> None:
+        if not quitting.wait(0.3):  # a process that has exited sends nothing
+            send(handler, response)
+        handler.close_connection = True
+
+    def exit_agent() -> None:
+        quitting.set()
+        received.wait()  # nor does it flush a buffer
+
+    with (
+        mock.patch.object(server._Handler, "_send", send_late),
+        proxy(tmp_path, node.address, quits=True, ended=exit_agent) as ask,
+    ):
+        try:
+            assert ask("/agent/v1/quit", "POST")[0] == 200
+        finally:
+            received.set()
+        assert quitting.wait(60)
+
+
 def test_who_may_ask_and_for_what_is_configured(tmp_path: Path, node: Node) -> None:
     with proxy(tmp_path, node.address, needs_header=True) as ask:
         assert (ask()[0], ask(X_Vault_Request="true")[0], ask("/agent/v1/quit", "POST")[0]) == (412, 200, 404)
