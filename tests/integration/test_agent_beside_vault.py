@@ -189,8 +189,11 @@ def test_an_agent_whose_token_was_taken_away_logs_in_again(running: Running, age
 
 
 def test_who_may_can_end_it(agents: tuple[Beside, Beside]) -> None:
+    own, vaults = agents
+    assert own.ask("/agent/v1/quit", "POST").status_code == 200
+    with contextlib.suppress(requests.ConnectionError):  # Vault's agent may exit before it has sent the response
+        assert vaults.ask("/agent/v1/quit", "POST").status_code == 200
     for agent in agents:
-        assert agent.ask("/agent/v1/quit", "POST").status_code == 200
         assert agent.process.wait(60) == 0
         assert not (agent.home / "sock").exists()
         assert "hfs." not in (agent.home / "log").read_text()
