@@ -249,7 +249,7 @@ async def test_only_the_question_who_asks_is_sent_on_and_only_for_this_place(ama
     for url in ("https://sts.amazonaws.com/?Action=GetSessionToken", "https://sts.amazonaws.com/other", "http://["):
         with pytest.raises(Unauthenticated):
             await login(node, right | {"iam_request_url": base64.b64encode(url.encode()).decode()})
-    node.time += 901
+    node.time = datetime.now(UTC).timestamp() + 901  # the request was signed by the real clock
     assert "too long ago" in await refused(node, right)
     with pytest.raises(InvalidArgument):
         await login(node, {"iam_http_request_method": "POST"})
