@@ -223,6 +223,8 @@ def test_an_agent_and_a_client_keep_their_tokens_and_leases_through_the_cutover(
             assert_verify_finds_later_changes(vault, holdfast, client, lease["lease_id"], spare.token)
             balancer.set("backend", "holdfast")
             assert "is Holdfast" in holdfast("migrate verify", f"-source={balancer.url}", code=1)
+            switched = len(statuses)
+            eventually(lambda: len(statuses) > switched, "the last read that was sent to Vault ends")
             vault.stop()
             holdfast("token revoke", revoked_late.token, VAULT_ADDR="", VAULT_TOKEN="")
             holdfast("read database/creds/app", code=2, VAULT_ADDR="", VAULT_TOKEN="")
