@@ -1,6 +1,7 @@
 """The database engine with a real PostgreSQL."""
 
 import asyncio
+import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
@@ -28,7 +29,9 @@ def server() -> Iterator[Postgres]:
 async def started(server: Postgres) -> DatabaseRig:
     for name in server.users():  # of the test before
         server.sql(f'DROP OWNED BY "{name}"; DROP ROLE "{name}"')
-    rig = await DatabaseRig().start(postgresql=server.config)
+    rig = DatabaseRig()
+    rig.node.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
+    await rig.start(postgresql=server.config)
     await rig.ask("update", "database/roles/readonly", ROLE)
     return rig
 

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import datetime
@@ -40,7 +41,9 @@ def short_lock_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
 async def started(server: Postgres) -> DatabaseRig:
     for name in server.users():  # from the previous test
         server.sql(f'DROP OWNED BY "{name}"; DROP ROLE "{name}"')
-    return await DatabaseRig().start(db={**server.config, "username": "manager", "password": "manager"})
+    rig = DatabaseRig()
+    rig.node.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
+    return await rig.start(db={**server.config, "username": "manager", "password": "manager"})
 
 
 async def issue(rig: DatabaseRig, **role: object) -> tuple[str, dict[str, Any]]:
