@@ -1,5 +1,5 @@
 """A server that speaks the encrypt and decrypt of Vault's transit engine over TLS, with real AES-256-GCM keys in
-versions, Vault's error bodies and status codes. A test may rotate, seal, revoke, redirect, delay."""
+versions, Vault's error bodies and status codes. A test may rotate, seal, revoke, redirect, silence."""
 
 import base64
 import contextlib
@@ -8,7 +8,6 @@ import os
 import re
 import ssl
 import threading
-import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -23,7 +22,7 @@ _PATH = re.compile(r"/v1/(?P<mount>[\w/-]+)/(?P<operation>encrypt|decrypt)/(?P<k
 
 class TransitServer:
     """Public for tests: `token`, `namespace`, `keys` (name -> list of AES keys, version 1 first), `sealed`,
-    `answer_with` (a status and a body instead of the real answer), `delay_s`, `requests` (paths with their headers)."""
+    `answer_with` (a status and a body instead of the real answer), `silent`, `requests` (paths with their headers)."""
 
     def __init__(self, folder: Path, *, token: str = "s.token", mount: str = "transit") -> None:
         create_ca(folder, "transit")
@@ -33,7 +32,7 @@ class TransitServer:
         self.keys: dict[str, list[bytes]] = {}
         self.sealed = False
         self.answer_with: tuple[int, bytes] | None = None
-        self.delay_s = 0.0
+        self.silent = False
         self.requests: list[tuple[str, dict[str, str]]] = []
         self._httpd = ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
         self._httpd.daemon_threads = True
@@ -90,7 +89,11 @@ class TransitServer:
                 body = self.rfile.read(int(self.headers["Content-Length"]))
                 headers = {name.lower(): value for name, value in self.headers.items()}
                 outer.requests.append((self.path, headers))
-                time.sleep(outer.delay_s)
+                if outer.silent:
+                    self.close_connection = True
+                    with contextlib.suppress(OSError):
+                        self.rfile.read()  # until the client closes the connection
+                    return
                 if outer.answer_with is not None:
                     status, data = outer.answer_with
                 else:

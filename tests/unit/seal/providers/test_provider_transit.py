@@ -26,7 +26,7 @@ def shared_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TransitS
 @pytest.fixture
 def server(shared_server: TransitServer) -> Iterator[TransitServer]:
     yield shared_server
-    shared_server.sealed, shared_server.answer_with, shared_server.delay_s = False, None, 0.0
+    shared_server.sealed, shared_server.answer_with, shared_server.silent = False, None, False
     shared_server.token, shared_server.namespace = "s.token", ""
     shared_server.requests.clear()
 
@@ -127,7 +127,7 @@ def test_nobody_there_silence_and_a_certificate_of_another_ca_are_distinguished(
     assert health_of(provider(server, tmp_path, ca_file="")) is Health.MISCONFIGURED
     assert len(server.requests) == before, "the token never left"
     monkeypatch.setattr(transit, "SOCKET_TIMEOUT_S", 0.2)
-    server.delay_s = 1.0
+    server.silent = True
     assert health_of(provider(server, tmp_path)) is Health.TIMEOUT
 
 
