@@ -38,13 +38,15 @@ def vault_command() -> str:
 def vault_server() -> Iterator[VaultServer]:
     """A running one, ended at the end."""
     (port,) = free_ports(1)
+    # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
+    address = f"127.82.{port // 256}.{port % 256}:{port}"
     with tempfile.TemporaryDirectory(prefix="holdfast-test-") as home:
         environment = {"HOME": home, "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         # Without credentials, the cloud SDKs in Vault would ask the machine's metadata service for some.
-        environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": f"{LOOPBACK}:{port}"}
+        environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": address}
         # Any other request to a remote host fails at this proxy address. Go sends loopback requests directly.
         environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
-        flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={LOOPBACK}:{port}", "-dev-no-store-token"]
+        flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={address}", "-dev-no-store-token"]
         process = subprocess.Popen(
             [vault_command(), "server", *flags],
             env=environment,
@@ -53,7 +55,7 @@ def vault_server() -> Iterator[VaultServer]:
             stderr=subprocess.DEVNULL,
         )
         try:
-            client = hvac.Client(url=f"http://{LOOPBACK}:{port}", token=TOKEN)
+            client = hvac.Client(url=f"http://{address}", token=TOKEN)
             end = time.monotonic() + 60
             while True:
                 with contextlib.suppress(requests.ConnectionError, hvac.exceptions.VaultError):
@@ -62,7 +64,7 @@ def vault_server() -> Iterator[VaultServer]:
                 assert process.poll() is None, "vault ended"
                 assert time.monotonic() < end, "vault does not answer"
                 time.sleep(0.1)
-            yield VaultServer(f"http://{LOOPBACK}:{port}", client)
+            yield VaultServer(f"http://{address}", client)
         finally:
             process.kill()
             process.wait()
