@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from signal import SIGCONT, SIGSTOP
 
 import pytest
+from support.fork_server import patient
 from support.partition import partitionable_cluster
 from support.running import (
     Running,
@@ -200,7 +201,7 @@ def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_resta
 @pytest.mark.slow
 def test_with_manual_one_ceremony_unseals_every_node_that_can_be_reached() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "manual"}
-    with partitionable_cluster(5, seal) as (running, partition):
+    with partitionable_cluster(5, seal, lambda cluster: patient(cluster.nodes)) as (running, partition):
         put_kept(running)
         first, second = followers(running)[:2]
         partition.isolate([first, second])
@@ -231,7 +232,7 @@ def test_with_manual_one_ceremony_unseals_every_node_that_can_be_reached() -> No
 
 
 def test_one_ceremony_opens_a_cluster_of_which_every_node_was_restarted() -> None:
-    with running_cluster(3) as running:
+    with running_cluster(3, lambda cluster: patient(cluster.nodes)) as running:  # a ceremony skips unreachable nodes
         put_kept(running)
         running.kill_and_start()
         await_contact(running, running.cluster.nodes)

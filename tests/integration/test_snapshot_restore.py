@@ -6,13 +6,14 @@ import time
 from pathlib import Path
 
 import pytest
+from support.fork_server import patient
 from support.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import Client, LocalError, errors
 from holdfast.client.local_node import LocalNode
 from holdfast.client.snapshots import RestoredState
 
-running = own_cluster()
+running = own_cluster(prepare=lambda cluster: patient(cluster.nodes))  # a restore skips an unreachable member
 
 
 def fill(running: Running, value: int, *, count: int = 10, size: int = 10) -> None:

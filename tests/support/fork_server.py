@@ -20,10 +20,12 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
 from holdfast.client import local_node
+from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.raft.messages import SnapshotChunk
 from holdfast.cluster.raft.snapshot_receiver import SnapshotReceiver
 from holdfast.server.config import raft_timing
@@ -36,14 +38,15 @@ FIRST = 5
 """How much nicer than the nodes the tests are that start them."""
 
 _PATIENT = "HOLDFAST_TESTS_PATIENT"
+_PATIENCE_S = 8.0
 _SNAPSHOT_HOLD_FILE = "HOLDFAST_TESTS_SNAPSHOT_HOLD_FILE"
 
 _spawn = local_node._spawn
 
 
 def patient(nodes: Iterable[local_node.LocalNode]) -> None:
-    """Have these nodes, from their next start on, keep their leader while a busy machine lets one of them stand still
-    for seconds."""
+    """Have these nodes, from their next start on, keep their leader and wait for new connections to each other while a
+    busy machine stalls one of them for seconds. A killed node is noticed as quickly as without this."""
     for node in nodes:
         node.environment[_PATIENT] = "1"
 
@@ -194,7 +197,9 @@ def _main() -> None:
         os.environ.update(job["environment"])
         if _PATIENT in os.environ:
             node: Any = importlib.import_module("holdfast.server.node")
-            node.raft_timing = lambda config: raft_timing(config).with_election_timeout(8.0)
+            node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
+            network: Any = importlib.import_module("holdfast.cluster.peer.network")
+            network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
         if hold_file := os.environ.get(_SNAPSHOT_HOLD_FILE):
             _drop_last_chunks(Path(hold_file))
         for sys.argv[1:] in job["commands"]:

@@ -121,11 +121,18 @@ class Partition:
 
 
 @contextlib.contextmanager
-def partitionable_cluster(count: int, seal: Mapping[str, Any], **sections: Any) -> Iterator[tuple[Running, Partition]]:
-    """A running, unsealed cluster that can be parted. seal, sections: of node.yaml."""
+def partitionable_cluster(
+    count: int, seal: Mapping[str, Any], prepare=lambda _cluster: None, **sections: Any
+) -> Iterator[tuple[Running, Partition]]:
+    """A running, unsealed cluster that can be parted. seal, sections: of node.yaml. prepare: see `started_cluster`."""
     partition = Partition()
+
+    def prepare_all(cluster: LocalCluster) -> None:
+        partition.prepare(cluster, seal, **sections)
+        prepare(cluster)
+
     try:
-        with running_cluster(count, prepare=lambda cluster: partition.prepare(cluster, seal, **sections)) as running:
+        with running_cluster(count, prepare_all) as running:
             yield running, partition
     finally:
         partition.close()
