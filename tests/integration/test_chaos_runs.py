@@ -164,8 +164,11 @@ def test_nothing_is_left_when_the_harness_is_killed_with_sigkill(host: str, tmp_
     argv = [*CHAOS, "run", "kill-leader", "--host", host, "--seed", "3", "--out", str(tmp_path)]
     process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        nodes = [str(tmp_path / "kill-leader-3" / "nodes" / f"node-{number}") for number in (1, 2, 3)]
-        eventually(lambda: all(processes_of(Path(node)) for node in nodes), "three nodes run", 200)
+        nodes = [tmp_path / "kill-leader-3" / "nodes" / f"node-{number}" for number in (1, 2, 3)]
+        # The pid file is written after the node is registered with the watcher that kills it.
+        eventually(
+            lambda: all((node / "pid").exists() and processes_of(node) for node in nodes), "three nodes run", 200
+        )
     finally:
         process.kill()
         process.wait()

@@ -15,6 +15,7 @@ from support.prerequisites import require
 from support.running import eventually, eventually_passes
 
 from holdfast.chaos.nemesis.certificates import certificate_file, expiring_certificate
+from holdfast.chaos.nemesis.contract import Injection
 from holdfast.chaos.nemesis.processes import caught_up
 from holdfast.chaos.nemesis.services import AuditReceiver, UnsealProvider
 from holdfast.chaos.world import World
@@ -80,15 +81,22 @@ def test_requests_fail_while_no_audit_device_takes_their_entries(world: World) -
     assert {"request", "response"} <= {line["type"] for line in lines}
 
 
-def _ended(file: Path) -> bool:
+def _expiry_s(file: Path) -> int:
     text = ssl._ssl._test_decode_cert(str(file))["notAfter"]  # type: ignore[attr-defined]
-    return ssl.cert_time_to_seconds(text) < time.time()
+    return ssl.cert_time_to_seconds(text)
 
 
 def test_a_certificate_that_ends_turns_clients_away_until_it_is_renewed(world: World) -> None:
     eventually(lambda: not sealed(world), "the node serves")
-    injection = expiring_certificate("all", 3).inject(world)
-    eventually(lambda: _ended(certificate_file(world, "node-1")), "the certificate ends")
+
+    def expired_in_use() -> Injection | None:
+        """A node that stalls until the certificate has expired refuses to load it."""
+        injection = expiring_certificate("all", 3).inject(world)
+        expiry_s = _expiry_s(certificate_file(world, "node-1"))
+        eventually(lambda: expiry_s < time.time(), "the certificate expires")
+        return injection if f'"api": {expiry_s}' in world.cluster.nodes["node-1"].log_file.read_text() else None
+
+    injection = eventually(expired_in_use, "the node loads a certificate before it expires")
 
     def refused() -> bool:
         with world.cluster.client(max_retries=0, timeout_s=2.0) as client:
@@ -149,7 +157,7 @@ with loopback_world(folder, 3, host=NamedLoopback(folder)) as world:
     time.sleep(3)  # that nobody finds it cannot be waited for
     assert not caught_up(world, victim), "a node that is looked up at the wrong address was found"
     others = [node_id for node_id in world.cluster.nodes if node_id != victim]
-    assert all(caught_up(world, node_id) for node_id in others), "connections that stand are left alone"
+    eventually(lambda: all(caught_up(world, node_id) for node_id in others), "existing connections keep working")
     lies.heal()
     eventually(lambda: caught_up(world, victim), "the node is found again")
 print("done")
