@@ -204,7 +204,7 @@ def test_an_agent_and_a_client_keep_their_tokens_and_leases_through_the_cutover(
         stack.enter_context(run([require("vault"), "agent", "-config=agent.hcl"], folder))
         agent = stack.enter_context(contextlib.closing(Api(f"http://{listener}")))
         agent_secret = json.loads(eventually(lambda: read_file(folder / "database.json"), "the agent renders"))
-        agent_token = read_file(folder / "token")
+        agent_token = eventually(lambda: read_file(folder / "token"), "the agent writes its token")
         client, spare, revoked_early, revoked_late = (log_in(vault, balancer.url) for _ in range(4))
         lease: Any = client.read("database/creds/app")
         late_user = revoked_late.read("database/creds/app")["data"]["username"]

@@ -141,9 +141,9 @@ def test_a_program_is_started_anew_with_another_user_when_its_own_cannot_live_lo
 
 
 SLOW = """
-import signal, sys
+import os, signal, sys
 def end(*_):
-    print("ending", flush=True)
+    os.write(1, b"ending\\n")  # print is not reentrant
     sys.stdin.readline()
     raise SystemExit(3)
 signal.signal(signal.SIGTERM, end)

@@ -60,6 +60,7 @@ def issuer() -> Iterator[Issuer]:
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))  # unread data would reset the connection
             body = found.answer(self.path)
             self.send_response(found.status)
             self.send_header("Content-Length", str(len(body)))
