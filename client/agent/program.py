@@ -40,6 +40,7 @@ class Child:
         self._variables: Mapping[str, str] = {}
         self._terminating = False
         self._already_signalled = False
+        self._held: list[int] | None = None
         self.ignored: list[signal.Signals] = []
 
     def have(self, variables: Mapping[str, str]) -> str:
@@ -76,8 +77,10 @@ class Child:
         return 128 - code if code is not None and code < 0 else code
 
     def signal(self, number: int) -> None:
-        """Forward a signal to the program."""
-        if self._process is not None and self._process.poll() is None:
+        """Forward a signal to the program. While the program is being started, hold the signal until it runs."""
+        if self._held is not None:
+            self._held.append(number)
+        elif self._process is not None and self._process.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 if self._program.grouped:
                     os.killpg(self._process.pid, number)
@@ -112,6 +115,8 @@ class Child:
         if self._terminating:
             return
         self._variables = dict(variables)
+        held: list[int] = []  # on a busy machine, the program can be ready for signals before Popen returns
+        self._held = held
         try:
             with ignoring(self.ignored):
                 self._process = process = subprocess.Popen(  # noqa: S603  (the configuration says what to run)
@@ -121,6 +126,10 @@ class Child:
                 )
         except (OSError, ValueError):
             raise LocalError(f"cannot run {self._program.command[0]}.", field="exec") from None
+        finally:
+            self._held = None
+        for number in dict.fromkeys(held):
+            self.signal(number)
         threading.Thread(target=self._wait, args=(process,), daemon=True).start()
 
     def _wait(self, process: subprocess.Popen[bytes]) -> None:

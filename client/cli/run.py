@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
+from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.paths import SecretLocation, locate
@@ -252,7 +253,7 @@ class _Supervisor:
         self._command = command
         self._on_change = on_change
         self._variables: dict[str, str] = {}
-        self._wakeup = threading.Event()
+        self._wakeup = ChangeSignal()
         self._process: subprocess.Popen[bytes] | None = None
         self._ignored: list[signal.Signals] = []
         self._retry_at_s = math.inf
@@ -282,7 +283,6 @@ class _Supervisor:
             process = self._start(variables)
             while process.poll() is None:
                 self._wakeup.wait()
-                self._wakeup.clear()
                 if process.poll() is not None or self._variables == variables or self._ended:
                     continue
                 variables = self._variables

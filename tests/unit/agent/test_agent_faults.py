@@ -2,17 +2,21 @@
 
 import errno
 import logging
+import math
 import os
 import signal
 import socket
+import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from unittest import mock
 
 import pytest
 from support.running import eventually
+from support.signals import signal_to_another_thread
 
 from holdfast.client.agent import files, program
 from holdfast.client.agent.agent import Agent
@@ -54,6 +58,28 @@ def test_an_agent_ends_at_once_while_no_node_answers(tmp_path: Path) -> None:
         threading.Thread(target=end_it, daemon=True).start()
         config = ClientConfig(f"127.0.0.1:{silent.getsockname()[1]}", token="hfs.t", timeout_s=3600, max_retries=1000)
         assert Agent(settings, config, {}).run() == 0
+
+
+@pytest.mark.usefixtures("_signals")
+def test_a_signal_is_forwarded_whichever_thread_receives_it() -> None:
+    settings = read('env_template "A" { contents = "x" }\nexec { command = ["sleep", "30"] }')
+    agent = Agent(settings, ClientConfig(token="hfs.t"), os.environ)
+    agent._token_due_s = math.inf
+    with signal_to_another_thread(signal.SIGUSR1, lambda: agent._child._process is not None):
+        assert agent.run() == 128 + signal.SIGUSR1
+
+
+def test_a_signal_that_arrives_while_the_program_starts_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
+    child, start = Child(Program(["sleep", "30"]), os.environ, lambda: None), subprocess.Popen
+
+    def interrupted(*arguments, **options):
+        process = start(*arguments, **options)
+        child.signal(signal.SIGUSR1)
+        return process
+
+    monkeypatch.setattr(subprocess, "Popen", interrupted)
+    child.have({})
+    assert child._process.wait() == -signal.SIGUSR1
 
 
 def test_while_the_cluster_is_away_it_is_asked_once_a_round(tmp_path: Path) -> None:
@@ -163,6 +189,21 @@ def test_a_token_that_ended_while_the_cluster_was_away_is_replaced(tmp_path: Pat
     assert (agent._client.token, agent._failures, (tmp_path / "a").exists()) == ("old", 1, False)
     agent._run_once()
     assert (agent._client.token, agent._failures, (tmp_path / "a").read_text()) == ("new", 0, "a")
+
+
+@pytest.mark.usefixtures("_signals")
+def test_a_wait_ends_if_its_timeout_expires_while_it_is_interrupted() -> None:
+    news = ChangeSignal()
+    signal.signal(signal.SIGUSR1, lambda *_: time.sleep(0.3))
+    interrupt = threading.Timer(0.05, signal.pthread_kill, (threading.get_ident(), signal.SIGUSR1))
+    rescue = threading.Timer(60, news.set)
+    interrupt.start()
+    rescue.start()
+    news.wait(0.2)
+    interrupt.join()
+    rescued = not rescue.is_alive() or rescue.finished.is_set()
+    rescue.cancel()
+    assert not rescued
 
 
 def test_a_signal_may_come_at_any_moment() -> None:

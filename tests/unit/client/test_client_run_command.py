@@ -11,6 +11,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from support.signals import signal_to_another_thread
 
 from holdfast.client import renewal
 from holdfast.client.agent import secrets
@@ -109,6 +110,15 @@ def test_the_programs_end_does_not_wait_for_the_cluster(tmp_path: Path) -> None:
     readers[0].join(60)
     assert not readers[0].is_alive()
     assert len(readers) == 1, "secrets are no longer read after the program has exited"
+
+
+@pytest.mark.usefixtures("_signals")
+def test_a_signal_is_forwarded_whichever_thread_receives_it() -> None:
+    app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=math.inf)
+    supervisor = run._Supervisor(app, known, dict, threading.Event(), ["sleep", "30"], "ignore")
+    supervisor._retry_at_s = elapsed_s() + 3600
+    with signal_to_another_thread(signal.SIGTERM, lambda: supervisor._process is not None):
+        assert supervisor.run_until_exit({}) == -signal.SIGTERM
 
 
 @pytest.mark.usefixtures("_signals")
