@@ -120,7 +120,13 @@ def test_an_enclosed_command_gives_its_status_hears_signals_and_sees_no_other_pr
     seen = subprocess.run(command(["sh", "-c", "echo $$; ls /proc | grep -c '^[0-9]'"]), capture_output=True, text=True)
     assert seen.stdout.split()[0] == "1"
     assert int(seen.stdout.split()[1]) < 6
-    script = "import signal, sys\nsignal.signal(15, lambda *_: sys.exit(9))\nprint('up', flush=True)\nsignal.pause()"
+    script = """
+import signal, sys, time
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(9))
+print("up", flush=True)
+while True:
+    time.sleep(0.05)  # signal.pause() misses a signal that arrives just before it
+"""
     process = subprocess.Popen(command([sys.executable, "-c", script]), stdout=subprocess.PIPE)
     assert process.stdout is not None
     assert process.stdout.readline() == b"up\n"

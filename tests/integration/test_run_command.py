@@ -141,7 +141,7 @@ def test_a_program_is_started_anew_with_another_user_when_its_own_cannot_live_lo
 
 
 SLOW = """
-import os, signal, sys
+import os, signal, sys, time
 def end(*_):
     os.write(1, b"ending\\n")  # print is not reentrant
     sys.stdin.readline()
@@ -149,7 +149,7 @@ def end(*_):
 signal.signal(signal.SIGTERM, end)
 print("ready", flush=True)
 while True:
-    signal.pause()
+    time.sleep(0.05)  # signal.pause() misses a signal that arrives just before it
 """
 
 

@@ -69,11 +69,12 @@ def test_it_has_the_descriptors_that_the_shell_gave_it(running: Running, tmp_pat
 
 
 ECHO = """
-import os, signal, sys
+import os, select, signal
 signal.alarm(60)
 signal.signal(signal.{0}, lambda *_: os.write(1, b"got it\\n"))  # print raises if it interrupts another print
 os.write(1, b"ready\\n")
-sys.stdin.read()
+while not select.select([0], [], [], 0.05)[0]:  # a signal just before a blocking call is handled only when it returns
+    pass
 """
 
 
@@ -153,7 +154,7 @@ def test_a_shell_hears_that_it_has_stopped_itself(running: Running, tmp_path: Pa
 
 
 TIDIES = """
-import os, signal, sys
+import os, signal, sys, time
 def stop(*_):
     print("tidy?", flush=True)
     while sys.stdin.readline() != "tidied\\n":
@@ -164,7 +165,7 @@ def stop(*_):
 signal.signal(signal.SIGTSTP, stop)
 os.write(1, b"ready\\n")  # the handler must not interrupt a print
 while True:
-    signal.pause()
+    time.sleep(0.05)  # signal.pause() misses a signal that arrives just before it
 """
 
 

@@ -1,5 +1,6 @@
 """The `holdfast` command, run against a fake node over real TLS: what it prints, where, and how it ends."""
 
+import contextlib
 import getpass
 import io
 import json
@@ -599,4 +600,6 @@ def test_ctrl_c_ends_the_command_by_the_signal_so_that_a_shells_loop_ends_too(tm
         signal.signal(signal.SIGINT, before)
     with value.open("w"):  # it is read now
         process.send_signal(signal.SIGINT)
-        assert process.wait(60) == -signal.SIGINT
+        with contextlib.suppress(subprocess.TimeoutExpired):  # just before the read, it is handled when that returns
+            process.wait(5)
+    assert process.wait(60) == -signal.SIGINT
