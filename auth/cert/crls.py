@@ -36,13 +36,14 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 LISTS_MAX = 100
-"""The limit of CRLs per mount. Every login checks all of them."""
+"""The limit of CRLs per mount. Concurrent writes can exceed it, and every login checks all that are stored."""
 
 FETCH_S = 3600
 """The refresh interval of a CRL, in seconds. An expired CRL is refreshed sooner."""
@@ -65,7 +66,7 @@ _IMPORT: Mapping[str, Field] = {
 
 async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datetime) -> None:
     """Raise Revoked if a CRL lists a certificate of the chain, or cannot be trusted."""
-    for name in await view.list("crls", limit=LISTS_MAX):
+    async for name in scan(view, "crls"):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
         if listed is not None and listed.serials_only:
             if await _has_imported_serial(view, name, [certificate.serial_number for certificate in chain]):
@@ -85,7 +86,7 @@ async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: by
 
     issuer: the CA's name, in DER. key_id: the CA's key ID. Either is empty if it is unknown.
     """
-    for name in await view.list("crls", limit=LISTS_MAX):
+    async for name in scan(view, "crls"):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
         if listed is not None and listed.serials_only:
             if await _has_imported_serial(view, name, [serial]):
@@ -117,7 +118,7 @@ async def fetch_next(
     authorities: returns the roles' certificates, in PEM.
     """
     now, due = int(context.now.timestamp()), list[tuple[str, CrlMetadata]]()
-    for name in await view.list("crls", limit=LISTS_MAX):
+    async for name in scan(view, "crls"):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
         if listed is None or not listed.url:
             continue

@@ -169,6 +169,20 @@ class CoreNode:
 
         self.consensus.propose = propose  # type: ignore[method-assign]
 
+    async def overlap(self, first: Awaitable[object], second: Awaitable[object]) -> None:
+        """Run two writes so that `second` is evaluated while `first` is proposed but not yet applied.
+
+        Unlike with `before_write`, `second` is evaluated again only if one of its own preconditions fails.
+        """
+        consensus, turns = self.consensus, self.consensus.commit_turns
+        proposed, consensus.commit_turns, consensus.most_at_once = len(consensus.proposed), 1000, 0
+        pending = asyncio.ensure_future(first)
+        while len(consensus.proposed) == proposed and not pending.done():  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        await asyncio.gather(pending, second)
+        consensus.commit_turns = turns
+        assert consensus.most_at_once == 2, "the writes did not overlap"
+
 
 async def settled(keeper: Housekeeper) -> None:
     """Have everything done that is due."""

@@ -16,7 +16,7 @@ from support.answering import Asked, answering
 from support.client_certificates import Authority, Held
 from support.core_node import CoreNode
 
-from holdfast.auth.cert import CertMethod
+from holdfast.auth.cert import CertMethod, crls
 from holdfast.auth.cert.revocation import check_ocsp
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
@@ -175,6 +175,21 @@ async def test_a_revoked_certificate_lets_nobody_in(authority: Authority) -> Non
     assert "not signed" in await refused(node, taken_back)
     await node.ask("delete", "auth/cert/crls/main")
     await login(node, taken_back)
+
+
+async def test_every_crl_applies_after_concurrent_writes_exceeded_the_limit(
+    authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(crls, "LISTS_MAX", 1)
+    monkeypatch.setattr(crls.LISTS, "_count_max", 1)
+    node = await node_with(authority)
+    first, second = authority.issue("first"), authority.issue("second")
+    await node.overlap(
+        node.ask("update", "auth/cert/crls/first", {"crl": authority.revoke(first)}),
+        node.ask("update", "auth/cert/crls/second", {"crl": authority.revoke(second)}),
+    )
+    assert "was revoked" in await refused(node, first)
+    assert "was revoked" in await refused(node, second)
 
 
 async def test_an_overdue_list_refuses_by_choice(authority: Authority) -> None:
