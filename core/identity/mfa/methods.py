@@ -269,6 +269,7 @@ def enroll(view: StorageView, method: Method, entity: Entity, random_bytes: Call
         skew=method.skew,
     )
     factors.put(view, entity.id, method.id, Factor(key=key))
+    Directory(view).touch_entity(entity)  # a merge or deletion of the entity finds its secrets by listing them
     return key.to_response(method.qr_size)
 
 

@@ -341,6 +341,14 @@ async def test_factors_go_with_their_entity_or_to_the_one_it_is_merged_into() ->
         await person.validate(waiting, person.code(1))
 
 
+async def test_a_factor_that_is_generated_during_a_merge_moves_to_the_surviving_entity() -> None:
+    person = await alice(enrolled=False)
+    survivor = (await person.node.ask("update", "identity/entity", {"name": "ann"}))["id"]
+    merge = {"from_entity_ids": [person.entity], "to_entity_id": survivor}
+    await person.node.overlap(person.enrol(), person.node.ask("update", "identity/entity/merge", merge))
+    token_of(await person.login(person.code()))
+
+
 async def test_an_enforcement_stays_with_an_entity_that_was_merged_into_another() -> None:
     person = await alice(enforced=False)
     about = {"mfa_method_ids": person.method, "identity_entity_ids": [person.entity]}
