@@ -179,8 +179,8 @@ async def _set_members(groups: Directory, group: Group, ids: Sequence[str]) -> N
             await groups.put_entity(joined, entity)
     for id_ in await groups.members(group.id, limit=2 * MEMBERS_MAX):
         if id_ not in member_ids:
-            entity = await groups.entity(id_)
-            if entity is not None and group.id in entity.groups:
+            entity = await groups.moved(id_)  # it may have been merged since the listing
+            if entity is not None and entity.id not in member_ids and group.id in entity.groups:
                 await groups.put_entity(await with_groups(groups, entity, join=(), leave=[group.id]), entity)
             else:
                 groups.drop_members(group.id, [id_])

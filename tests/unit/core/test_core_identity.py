@@ -12,6 +12,7 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.core import tokens
 from holdfast.core.identity import entity_of_login, refresh_groups
+from holdfast.core.identity.directory import Directory as IdentityStore
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import (
@@ -635,3 +636,22 @@ async def test_the_constraints_of_both_rules_apply_with_an_unsafe_value(constrai
 
 async def _may_kv(node: CoreNode, token: str, name: str, *, allowed: bool) -> None:
     await _may(node, token, f"secret/data/{name}", allowed=allowed)
+
+
+async def test_a_member_that_is_merged_during_its_removal_leaves_the_group(monkeypatch: pytest.MonkeyPatch) -> None:
+    identity = await Identity.made()
+    member, survivor = [(await identity("update", "entity", {"name": name}))["id"] for name in ("amy", "ann")]
+    await identity("update", "group/name/admins", {"member_entity_ids": [member]})
+    list_members = IdentityStore.members
+
+    async def list_then_merge(directory: IdentityStore, group_id: str, *, limit: int) -> Sequence[str]:
+        monkeypatch.undo()
+        members = await list_members(directory, group_id, limit=limit)
+        await identity("update", "entity/merge", {"from_entity_ids": [member], "to_entity_id": survivor})
+        return members
+
+    monkeypatch.setattr(IdentityStore, "members", list_then_merge)
+    await identity("update", "group/name/admins", {"member_entity_ids": []})
+    assert (await identity("read", "entity/name/ann"))["merged_entity_ids"] == [member]
+    assert not (await identity("read", "entity/name/ann"))["group_ids"]
+    assert not (await identity("read", "group/name/admins"))["member_entity_ids"]
