@@ -7,6 +7,7 @@ import base64
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from http import HTTPStatus
 from typing import Any
 
 from holdfast.core.plugin import Base64, Duration, Field, HandlerContext, Response, StorageView, Text
@@ -80,7 +81,10 @@ REMOVE: Mapping[str, Field] = {
 
 @dataclass
 class _BatchContext:
-    """The state of one request. Caches transformations and ciphers across the items of a batch."""
+    """The state of one request. Caches transformations and ciphers across the items of a batch.
+
+    refusal: an error to return after the writes are committed.
+    """
 
     ctx: HandlerContext
     view: StorageView
@@ -88,6 +92,7 @@ class _BatchContext:
     known: dict[str, tuple[Transformation, Key]]
     ciphers: dict[str, Ff1]
     count: int = 0
+    refusal: str = ""
 
     async def by(self, item: Mapping[str, Any], kind: str = "") -> tuple[str, Transformation, Key]:
         """Return the name, configuration and key of an item's transformation.
@@ -147,7 +152,8 @@ def _batch_handler(
                 raise InvalidArgument(f"{about} is missing", field=about)
             return await serve(work, item)
 
-        return await answer(ctx.data, members, one)
+        response = await answer(ctx.data, members, one)
+        return Response(refusal=work.refusal, status=HTTPStatus.BAD_REQUEST.value) if work.refusal else response
 
     return handler
 
@@ -282,23 +288,29 @@ async def _metadata(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, A
 
 
 async def _tokenized(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
-    return {"tokenized": bool(await (await work.tokens(item)).of_value(item["value"]))}
+    expirations, _ = await (await work.tokens(item)).of_value(item["value"])
+    return {"tokenized": bool(expirations)}
 
 
-async def _find_tokens(work: _BatchContext, item: Mapping[str, Any]) -> tuple[TokenStore, list[str]]:
-    """Return the token store, and the tokens of a value whose expiration matches the request."""
+async def _find_tokens(work: _BatchContext, item: Mapping[str, Any]) -> tuple[TokenStore, list[str], bool]:
+    """Return the token store, the tokens of a value whose expiration matches the request, and whether there may be
+    more.
+    """
     store = await work.tokens(item)
     first, last, expiration = item["min_expiration"], item["max_expiration"], item["expiration"]
     if bool(first) != bool(last) or (first and expiration):
         raise InvalidArgument("send expiration, or min_expiration and max_expiration", field="expiration")
-    expirations = await store.of_value(item["value"])
+    expirations, more = await store.of_value(item["value"])
     if first:
         earliest, latest = _parse_timestamp(first, "min_expiration"), _parse_timestamp(last, "max_expiration")
         expirations = [end for end in expirations if end and earliest <= end <= latest]
     elif expiration != "any":
         wanted = _parse_timestamp(expiration, "expiration") if expiration else 0
+        if more:
+            token = store.known(item["value"], wanted)
+            return store, [] if await store.find(token) is None else [token], False
         expirations = [end for end in expirations if end == wanted]
-    return store, [store.known(item["value"], end) for end in expirations]
+    return store, [store.known(item["value"], end) for end in expirations], more
 
 
 async def _lookup(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
@@ -306,9 +318,15 @@ async def _lookup(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any
 
 
 async def _remove_by_value(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
-    store, matching = await _find_tokens(work, item)
+    store, matching, more = await _find_tokens(work, item)
     for token in matching:
         await store.remove(token)
+    if more:
+        work.refusal = (
+            f"a request examines at most {tokens.TOKENS_OF_VALUE_MAX:,} tokens of a value: the matching ones were"
+            " deleted, but others may remain. Repeat the request with expiration=any until it succeeds, or name one"
+            " expiration time"
+        )
     return {}
 
 

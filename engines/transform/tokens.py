@@ -23,6 +23,7 @@ _DIGITS = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _TOKEN_BYTES = 32
 
 TOKENS_OF_VALUE_MAX = 1000
+"""The maximum number of a value's tokens that one request examines."""
 
 
 class Token(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,14 +88,15 @@ class TokenStore:
         except (InvalidTag, ValueError):
             raise Corruption("a token's value cannot be decrypted: restore this node from its peers") from None
 
-    async def of_value(self, value: str) -> Sequence[int]:
-        """Return the expiration times of a value's unexpired tokens; 0 means never."""
+    async def of_value(self, value: str) -> tuple[Sequence[int], bool]:
+        """Return the expiration times of a value's unexpired tokens (0 means never), and whether some of its tokens
+        were not examined.
+        """
         folder = f"value/{self.name}/{self._mark('value', value)}"
-        expirations = [
-            await self.view.get(f"{folder}/{token_hash}")
-            for token_hash in await self.view.list(folder, limit=TOKENS_OF_VALUE_MAX)
-        ]
-        return sorted({int(end) for end in expirations if end is not None and not self._ended(int(end))})
+        marks = await self.view.list(folder, limit=TOKENS_OF_VALUE_MAX + 1)
+        stored = [await self.view.get(f"{folder}/{mark}") for mark in marks[:TOKENS_OF_VALUE_MAX]]
+        expirations = sorted({int(end) for end in stored if end is not None and not self._ended(int(end))})
+        return expirations, len(marks) > TOKENS_OF_VALUE_MAX
 
     def known(self, value: str, expires: int) -> str:
         """Derive the convergent token of a value and expiration. Raise InvalidArgument for other transformations."""

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from support.core_node import CoreNode
 
 from holdfast.core.background.periodic import PeriodicWork
-from holdfast.engines.transform import TransformEngine
+from holdfast.engines.transform import TransformEngine, tokens
 from holdfast.engines.transform.ff1 import Ff1
 from holdfast.engines.transform.templates import extract_groups
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -221,6 +221,31 @@ async def test_a_convergent_token_is_the_same_each_time_and_found_by_its_value()
     assert await found(min_expiration="2029-01-01T00:00:00Z", max_expiration="2031-01-01T00:00:00Z") == {until}
     await made.ask("delete", "transform/tokenized/payments", {"value": CARD, "expiration": "any"})
     assert await found(expiration="any") == set()
+
+
+async def test_deletion_by_value_succeeds_only_if_no_matching_token_remains(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tokens, "TOKENS_OF_VALUE_MAX", 2)
+    made = await node(token={"type": "tokenization", "convergent": True})
+    expirations = ["", *(f"{year}-01-01T00:00:00Z" for year in range(2030, 2037))]
+
+    async def encode_all() -> list[str]:
+        batch = {"batch_input": [{"value": CARD, "expiration": expiration} for expiration in expirations]}
+        results = (await made.ask("update", "transform/encode/payments", batch))["batch_results"]
+        return [result["encoded_value"] for result in results]
+
+    async def is_valid(token: str) -> bool:
+        return bool((await made.ask("update", "transform/validate/payments", {"value": token}))["valid"])
+
+    for expiration in expirations:
+        token = (await encode_all())[expirations.index(expiration)]
+        await made.ask("delete", "transform/tokenized/payments", {"value": CARD, "expiration": expiration})
+        assert not await is_valid(token)
+    encoded, everything = await encode_all(), {"value": CARD, "expiration": "any"}
+    for _ in range(3):
+        with pytest.raises(FailedPrecondition, match="others may remain"):
+            await made.ask("delete", "transform/tokenized/payments", everything)
+    await made.ask("delete", "transform/tokenized/payments", everything)
+    assert not any([await is_valid(token) for token in encoded])
 
 
 async def remaining(txn: Transaction) -> list[str]:
