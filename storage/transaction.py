@@ -80,6 +80,12 @@ class Transaction:
         self._looked_at: set[bytes] = set()
         self._written: dict[bytes, bytes | None] = {}
         self._written_bytes = 0
+        self._listed = False
+
+    @property
+    def listed(self) -> bool:
+        """Whether a folder was listed. The preconditions then do not prove that the transaction saw current state."""
+        return self._listed
 
     @property
     def writes(self) -> bool:
@@ -315,6 +321,7 @@ class Transaction:
         """
         if not 1 <= limit <= LIST_LIMIT_MAX:
             raise InvalidArgument(f"limit must be 1 to {LIST_LIMIT_MAX}", field="limit")
+        self._listed = True
         parent = self._barrier.physical(path.removesuffix("/"))
         if after:
             cursor = self._barrier.segment(parent, after.removesuffix("/"))
@@ -341,6 +348,7 @@ class Transaction:
         parent = self._barrier.physical(path.removesuffix("/"))
         if self._cache is None or len(parent) == 1:
             return None
+        self._listed = True
         return await self._cache.folders.names(self._reader, self._barrier, parent)
 
     async def count(self, path: str) -> int:

@@ -1,7 +1,8 @@
 """Gives a write on a performance secondary the same result that it would have on the primary.
 
 The primary validates a write that changes shared records. This module covers the rest: a write that changes nothing in
-a stale copy, a rejection that rests on a stale copy, and the use count of a token, which only this cluster stores.
+a stale copy, a write that lists a folder of a stale copy, a rejection that rests on a stale copy, and the use count of
+a token, which only this cluster stores.
 """
 
 from __future__ import annotations
@@ -71,8 +72,13 @@ class SecondaryWrites:
         """The interface to the primary cluster; None unless this cluster is a performance secondary."""
 
     async def confirm_result(self, call: Call, txn: Transaction, admitted: Admitted, response: Response) -> None:
-        """Catch up with the primary before acknowledging a write that found nothing to change."""
-        if _needs_confirmation(call, admitted) and _acknowledges(admitted, response) and not writes_shared(txn):
+        """Catch up with the primary before acknowledging a write that the primary cannot validate.
+
+        Such a write found nothing to change, or rests on a listing, which is not a precondition.
+        """
+        if not (_needs_confirmation(call, admitted) and _acknowledges(admitted, response)):
+            return
+        if txn.listed or not writes_shared(txn):
             route = admitted.route
             await self._catch_up(call, b"" if route.mount is None else txn.physical(route.view_prefix))
 

@@ -9,6 +9,7 @@ from support.core_node import request_id
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import wire
+from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound, NotLeader, OutcomeUnknown, Unauthenticated, Unavailable
 
@@ -59,6 +60,21 @@ async def test_a_delete_of_what_the_copy_lacks_is_rejected_or_takes_effect() -> 
         await secondary.ask("delete", "secret/metadata/new")
         with pytest.raises(NotFound):
             await primary.ask("read", "secret/data/new")
+
+
+@virtual
+async def test_a_deletion_that_lists_includes_the_records_that_the_copy_lacks() -> None:
+    async with primary_and_secondary(TransformEngine()) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/transform", {"type": "transform"})
+        await primary.ask("update", "transform/role/shop", {"transformations": ["cards"]})
+        transformation = {"convergent": True, "allowed_roles": ["shop"]}
+        await primary.ask("update", "transform/transformations/tokenization/cards", transformation)
+        await primary.ask("update", "transform/encode/shop", {"value": "1234"})
+        await secondary.catch_up(primary)
+        await primary.ask("update", "transform/encode/shop", {"value": "1234", "ttl": "1h"})
+        every_token = {"value": "1234", "expiration": "any"}
+        await secondary.ask("delete", "transform/tokenized/shop", every_token)
+        assert await primary.ask("update", "transform/tokens/shop", every_token) == {"tokens": []}
 
 
 @virtual
