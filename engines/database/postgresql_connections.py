@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import re
 from collections.abc import AsyncIterator
 from typing import Any
@@ -52,7 +53,8 @@ class ConnectionPool:
     """A pool of recently used connections. Connecting costs more than creating a user."""
 
     def __init__(self) -> None:
-        self._idle: dict[Target, list[tuple[asyncio.AbstractEventLoop, Any]]] = {}
+        self._idle: dict[Target, dict[asyncio.Task[None], Any]] = {}
+        """The idle connections, each under the task that measures its idle time."""
 
     @contextlib.asynccontextmanager
     async def connection(self, target: Target, until: Deadline, *, reconnect: bool = False) -> AsyncIterator[Any]:
@@ -65,17 +67,19 @@ class ConnectionPool:
         except BaseException:
             connection.pgconn.finish()
             raise
-        loop = asyncio.get_running_loop()
-        self._idle.setdefault(target, []).append((loop, connection))
-        loop.call_later(_IDLE_TIMEOUT_S, self._close_if_idle, target, (loop, connection))
+        # Unlike a timer, a task is cancelled when its event loop shuts down, which closes the connection too.
+        expiry = asyncio.create_task(asyncio.sleep(_IDLE_TIMEOUT_S))
+        expiry.add_done_callback(functools.partial(self._close_if_idle, target))
+        self._idle.setdefault(target, {})[expiry] = connection
 
     async def _take(self, target: Target) -> Any:
         """Return a working connection with its session state reset, or None if the pool has none."""
         loop = asyncio.get_running_loop()
         while idle := self._idle.get(target):
-            owner_loop, connection = idle.pop()
+            expiry, connection = idle.popitem()
             try:
-                if owner_loop is loop:
+                if expiry.get_loop() is loop:
+                    expiry.cancel()
                     await connection.execute(b"DISCARD ALL")
                     return connection
             except errors.Error:
@@ -86,11 +90,10 @@ class ConnectionPool:
             connection.pgconn.finish()
         return None
 
-    def _close_if_idle(self, target: Target, entry: tuple[asyncio.AbstractEventLoop, Any]) -> None:
-        idle = self._idle.get(target, [])
-        if entry in idle:
-            idle.remove(entry)
-            entry[1].pgconn.finish()
+    def _close_if_idle(self, target: Target, expiry: asyncio.Task[None]) -> None:
+        idle = self._idle.get(target, {})
+        if (connection := idle.pop(expiry, None)) is not None:
+            connection.pgconn.finish()
         if not idle:
             self._idle.pop(target, None)
 

@@ -12,7 +12,9 @@ from support.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
 from support.rotation_rig import RotationRig
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.side_effects import LATE_S
+from holdfast.core.plugin.side_effects import LATE_S, Deadline
+from holdfast.engines.database import postgresql_connections
+from holdfast.engines.database.driver import Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 
@@ -34,6 +36,24 @@ async def started(server: Postgres) -> DatabaseRig:
     await rig.start(postgresql=server.config)
     await rig.ask("update", "database/roles/readonly", ROLE)
     return rig
+
+
+def test_a_pooled_connection_is_reused_and_closes_with_its_event_loop(
+    server: Postgres, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(postgresql_connections, "_IDLE_TIMEOUT_S", 3600.0)
+    pool, target = postgresql_connections.ConnectionPool(), Target(server.url, ADMIN, (PASSWORD,))
+
+    async def use_twice() -> psycopg.AsyncConnection:
+        async with pool.connection(target, Deadline(60)) as first:
+            pass
+        async with pool.connection(target, Deadline(60)) as second:
+            await second.execute("SELECT 1")
+        assert second is first
+        assert not first.closed
+        return first
+
+    assert asyncio.run(use_twice()).closed
 
 
 async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) -> None:
