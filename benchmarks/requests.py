@@ -204,7 +204,8 @@ async def run_concurrently(name: str, work: Work, clients: int, seconds: float) 
 
     async def worker() -> None:
         nonlocal failures
-        while (start := time.perf_counter()) - began < seconds:
+        while not (latencies or failures) or time.perf_counter() - began < seconds:  # a stall must not empty the run
+            start = time.perf_counter()
             try:
                 await work(next(counter))
                 latencies.append(time.perf_counter() - start)

@@ -109,7 +109,8 @@ class Worker:
 
         async def loop() -> None:
             nonlocal failures, left
-            while left > 0 and (start := time.monotonic()) < until:
+            while left > 0 and (not (samples or failures) or time.monotonic() < until):  # a stall must not empty it
+                start = time.monotonic()
                 left -= 1
                 self._count += 1
                 if order.front_s:
