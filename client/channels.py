@@ -15,6 +15,9 @@ from holdfast.client.grpc_errors import LocalError
 ANSWER_BYTES_MAX = 128 * 1024 * 1024
 """The maximum response size: a batch of 100 secrets of 1 MiB, with headroom."""
 
+CONNECT_TIMEOUT_MS = 2_000
+"""The timeout of one attempt to connect to a node, including the TLS handshake."""
+
 _CERTIFICATE = b"CERTIFICATE"
 """The end of the label of every kind of PEM certificate."""
 
@@ -37,8 +40,8 @@ def options(config: ClientConfig, address: str) -> list[tuple[str, Any]]:
         ("grpc.keepalive_timeout_ms", 5_000),
         # Reconnect promptly to a restarted node; gRPC's default backoff grows to two minutes.
         ("grpc.initial_reconnect_backoff_ms", 100),
-        ("grpc.min_reconnect_backoff_ms", 2_000),
         ("grpc.max_reconnect_backoff_ms", 500),
+        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS),  # despite its name, this option is a timeout
         # Without a service config, gRPC resends only a call that the server is known not to have processed, such as
         # one that crosses a GOAWAY. Its error would look like any lost connection. retry.py decides on all others.
         ("grpc.enable_retries", 1),

@@ -6,7 +6,14 @@ from pathlib import Path
 import pytest
 from support.fake_server import FakeNode, three_nodes
 
+from holdfast.client import channels
 from holdfast.client.cli.app import App
+
+
+@pytest.fixture(autouse=True)
+def _patient_connections(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stall during a handshake must neither fail a call nor move it to another node."""
+    monkeypatch.setattr(channels, "CONNECT_TIMEOUT_MS", 60_000)
 
 
 @pytest.fixture
