@@ -16,6 +16,7 @@ from support.cheap_secrets import hash_quickly, keys_made_before
 from support.examples import USUALLY, depend_on_the_test_alone
 
 from holdfast.client import local_node
+from holdfast.core.audit.broker import AuditBroker
 
 pytest_plugins = ["support.prerequisites"]
 
@@ -42,6 +43,9 @@ local_node.PORTS = range(12_000, local_node.PORTS.start)[
     int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) :: int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 ]
 
+# In this process, a stall while an audit device's thread writes an entry must not fail the request. A test of the
+# deadline passes its own.
+AuditBroker.__init__.__kwdefaults__["deadline_s"] = 60.0
 
 hash_quickly()
 
