@@ -11,6 +11,7 @@ import pytest
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
+from support.peers import PATIENCE_S, patient
 
 from holdfast.client.local_node import free_ports
 from holdfast.cluster.runtime import Runtime
@@ -53,6 +54,8 @@ class Nodes:
             "node_id": f"vault-{number}",
             "data_dir": f"data-{number}",
             "disk_reserve": 0,
+            "raft": {"election_timeout": "10s"},
+            "seal": {"quorum_loss_grace": "5m"},
             "api": {"bind": self._addresses[3 + number], "tls": self.tls(number)},
             "cluster": {"bind": self.address(number), "retry_join": self._addresses[:2], **cluster},
         }
@@ -96,6 +99,9 @@ async def until(condition: Callable[[], object]) -> None:
 @pytest.fixture
 def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Nodes:
     monkeypatch.setattr(automatic, "RETRY_S", 0.1)
+    # A stall must not make a node seem unreachable: `sys/init` and unsealing skip such a node.
+    monkeypatch.setattr(automatic, "TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr("holdfast.cluster.peer.network.PeerLimits", patient)
     monkeypatch.setattr("holdfast.server.node.overwrite_freed_memory_soon", lambda: None)
     return Nodes(tmp_path)
 
