@@ -16,6 +16,7 @@ from unittest import mock
 import pytest
 from cryptography import x509
 from support.client_certificates import Authority
+from support.peers import closed_port
 from support.running import eventually
 
 from holdfast.client.agent.proxy import lease_cache, server
@@ -359,8 +360,7 @@ def test_long_answers_pass_in_pieces(tmp_path: Path, node: Node) -> None:
 
 
 def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: Node, authority: Authority) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as closed:
-        down = f"127.0.0.1:{closed.getsockname()[1]}"
+    down = closed_port()
     node.responses = [ProxyResponse(503, (), b'{"errors":["no leader"]}'), answer(data={})]
     with proxy(tmp_path, down, node.address) as ask:
         assert ask(method="POST", body=b"{}")[0] == 200
@@ -454,7 +454,7 @@ def test_who_may_ask_and_for_what_is_configured(tmp_path: Path, node: Node) -> N
         (b"GET http://127.0.0.1/v1/x HTTP/1.1\r\n\r\n", 400),
         (b"BREW /v1/x HTTP/1.1\r\n\r\n", 405),
         (b"GET /v1/x HTTP/1.x\r\n\r\n", 400),
-        (b"GET /" + b"x" * 70_000 + b" HTTP/1.1\r\n\r\n", 414),
+        (b"GET /".ljust(65_537, b"x"), 414),  # all that the agent reads: unread bytes would reset the connection
         (b"POST /v1/x HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400),
         (b"POST /v1/x HTTP/1.1\r\nContent-Length: 99999999\r\n\r\n", 413),
         (b"POST /v1/x HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400),
