@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import statistics
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -91,9 +92,9 @@ def check_cost(target: Target, shape: Shape, large_bytes: int) -> None:
     calls = _count_calls(target, small) / len(small)
     assert calls <= target.calls_per_byte_max, f"{target.name}: {calls:.1f} calls per byte for {shape}"
     for _ in range(_ATTEMPTS):  # noise passes in one attempt; quadratic work fails in all
-        scaled_s = _cpu_s(target.run, small) * len(large) / len(small)
+        scaled_s = _typical_cpu_s(target.run, small) * len(large) / len(small)
         # A small input may take a shortcut, so one call for each byte is always allowed.
-        allowed_s = GROWTH_MARGIN * scaled_s + _cpu_s(_visit, small) * len(large) / len(small)
+        allowed_s = GROWTH_MARGIN * scaled_s + _typical_cpu_s(_visit, small) * len(large) / len(small)
         taken_s = _cpu_s(target.run, large)
         if taken_s <= allowed_s:
             return
@@ -125,6 +126,11 @@ def _count_calls(target: Target, data: bytes) -> int:
         finally:
             sys.setprofile(previous)
     return calls
+
+
+def _typical_cpu_s(function: Callable[[bytes], None], data: bytes) -> float:
+    """The median of three runs. Scaled to the large input, one interrupted run would allow quadratic work."""
+    return statistics.median(_cpu_s(function, data) for _ in range(3))
 
 
 def _cpu_s(function: Callable[[bytes], None], data: bytes) -> float:
