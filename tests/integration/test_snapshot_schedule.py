@@ -2,13 +2,14 @@
 
 import time
 from collections.abc import Callable, Iterator
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from pathlib import Path
 
 import boto3
 import pytest
 from moto.server import ThreadedMotoServer
+from support.command import Holdfast
 from support.running import configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
@@ -86,3 +87,23 @@ def test_snapshots_go_to_an_s3_store_and_failures_are_counted_until_they_do(s3: 
         assert "there is no bucket vault" in log
         assert "known-id" not in log
         assert "known-secret" not in log
+
+
+def test_a_disabled_mount_is_restored_from_a_scheduled_snapshot_in_s3(s3: str) -> None:
+    boto3.client("s3", endpoint_url=s3, region_name="us-east-1").create_bucket(Bucket="restores")
+    place = {"endpoint": s3, "region": "us-east-1", "path_style": True}
+    with running_cluster(1, prepare=saving(target="s3://restores/nightly", s3=place)) as running:
+        holdfast = Holdfast(running)
+        holdfast("secrets enable -path=team kv")
+        holdfast("kv put team/db v=saved")
+        at = datetime.now(UTC)
+        with running.client() as client:
+            later = eventually(
+                lambda: [one.name for one in client.snapshots.list().snapshots if one.created > at],
+                "a snapshot has the secret",
+                deadline_s=120,
+            )
+        for snapshot in (later[0], "auto"):
+            holdfast("secrets disable team")
+            holdfast(f"kv restore -snapshot={snapshot} -at={at.isoformat()} team/")
+            assert holdfast("kv get -field=v team/db") == "saved"

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -191,6 +192,22 @@ def test_workers_follow_a_key_rotation_and_a_restore(running, node, connections,
         assert [connection.get("restored") for connection in connections] == ["newer"] * WORKERS
         client.snapshots.restore(tmp_path / "snapshot")
     assert [connection.get("restored") for connection in connections] == ["old key"] * WORKERS
+
+
+def test_workers_serve_a_point_in_time_restore_from_history_and_from_a_snapshot(
+    running, node, connections, tmp_path
+) -> None:
+    holdfast = Holdfast(running, HOLDFAST_ADDR=node.api_address)
+    connections[0].put("earlier", "good")
+    at = datetime.now(UTC).isoformat()
+    holdfast(f"operator raft snapshot save {tmp_path}/saved.hfsnap")
+    for connection in connections:
+        connection.put("earlier", "mistake")
+        connection.ok("POST", "sys/kv/restore", {"path": "secret/earlier", "at": at})
+        assert [each.get("earlier") for each in connections] == ["good"] * WORKERS
+    connections[1].ok("DELETE", "secret/metadata/earlier")
+    holdfast(f"kv restore -recover-destroyed -snapshot={tmp_path}/saved.hfsnap -at={at} secret/earlier")
+    assert [each.get("earlier") for each in connections] == ["good"] * WORKERS
 
 
 def test_the_workers_of_a_follower_read_current_data_and_forward_writes(running, node, connections) -> None:
