@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -70,6 +71,11 @@ def counts(moving: Holdfast, flags: str = "", *, code: int = 0, **environment: s
     return found
 
 
+def creation_time(metadata: dict[str, Any]) -> datetime:
+    """Return `created_time` to the microsecond. The texts can differ, because Vault omits trailing zeros."""
+    return datetime.fromisoformat(metadata["created_time"])
+
+
 def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
     kv, sys_ = vault.client.secrets.kv.v2, vault.client.sys
     for number in range(1, 7):
@@ -115,11 +121,11 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     ours = moving.json("read secret/metadata/web/db")["data"]
     assert list(ours["versions"]) == list(theirs["versions"]) == ["4", "5", "6", "7"]
     for number, version in theirs["versions"].items():
-        assert ours["versions"][number]["created_time"][:26] == version["created_time"][:26]
+        assert creation_time(ours["versions"][number]) == creation_time(version)
         assert ours["versions"][number]["destroyed"] == (number in "56"), "its data cannot be read"
         assert bool(ours["versions"][number]["deletion_time"]) == (number == "5")
     assert (ours["max_versions"], ours["custom_metadata"]) == (4, {"owner": "wéb"})
-    assert ours["created_time"][:26] == theirs["created_time"][:26]
+    assert creation_time(ours) == creation_time(theirs)
     assert moving.json("kv get -version=4 secret/web/db")["data"]["data"] == {"n": 4, "price": 3.1, "ä": ["x", None]}
     lowered = moving.json("read secret/metadata/lowered")["data"]
     assert (len(lowered["versions"]), lowered["max_versions"]) == (9, 3)
