@@ -10,11 +10,12 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import grpc
 import pytest
-from support.running import Running, eventually, running_cluster
+from support.running import Running, eventually, eventually_passes, running_cluster
 
 from holdfast.client import TlsFailed, errors
 from holdfast.client.local import LocalCluster
@@ -193,8 +194,8 @@ def test_a_certificate_of_the_cluster_that_names_no_member_is_refused(running: R
     context.check_hostname = False
     context.load_cert_chain(certs / "stranger.crt", certs / "stranger.key")
     context.set_alpn_protocols(["holdfast-raft/1"])
-    for node in running.cluster.nodes:
-        assert_closed_by_peer(node.cluster_port, context)
+    for node in running.cluster.nodes:  # during an election, a node accepts members that its log does not list yet
+        eventually_passes(partial(assert_closed_by_peer, node.cluster_port, context), f"{node.node_id} rejects it")
 
 
 @pytest.mark.slow
