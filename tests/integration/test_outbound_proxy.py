@@ -1,7 +1,10 @@
 """A running node sends outbound HTTP through the proxy in its node.yaml."""
 
 from support.answering import Asked, answering
+from support.fork_server import patient
 from support.running import configured, eventually, running_cluster
+
+from holdfast.client.local import LocalCluster
 
 
 def test_audit_entries_go_through_the_configured_proxy() -> None:
@@ -11,11 +14,11 @@ def test_audit_entries_go_through_the_configured_proxy() -> None:
         targets.append(request.path)
         return 200, b""
 
-    with (
-        answering(forward) as proxy,
-        running_cluster(1, configured(outbound_proxy={"url": proxy})) as running,
-        running.client() as client,
-    ):
+    def prepare(cluster: LocalCluster) -> None:
+        configured(outbound_proxy={"url": proxy})(cluster)
+        patient(cluster.nodes)
+
+    with answering(forward) as proxy, running_cluster(1, prepare) as running, running.client() as client:
         client.logical.write("sys/audit/remote", {"type": "http", "options": {"uri": "http://audit.invalid/in"}})
         client.logical.read("auth/token/lookup-self")
         eventually(lambda: targets, "the proxy receives an audit entry")

@@ -12,10 +12,12 @@ from typing import Any
 import hvac
 import pytest
 import requests
+from support.fork_server import PATIENT_ENVIRONMENT
 from support.running import eventually
 
-from holdfast.client import Client, ClientConfig
+from holdfast.client import Client, ClientConfig, local_node
 from holdfast.client.local_node import daemon_command, free_ports
+from holdfast.client.parent_watch import kill_on_exit
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.join import join_token
 from holdfast.server.pki import create_ca, issue_node
@@ -33,7 +35,6 @@ listener "tcp" {{
 }}
 storage "raft" {{
   path = "data-{number}"
-  performance_multiplier = 8  # no election when a busy machine stalls the leader
   {joins}
 }}
 service_registration "kubernetes" {{}}
@@ -67,7 +68,8 @@ class Pods:
         file.write_text(CHART.format(number=number, joins=joins, **vars(self)) + extra)
         with log.open("wb") as sink:
             command = [*daemon_command(), "server", f"-config={file}"]
-            node = subprocess.Popen(command, stderr=sink, env=self.environment(number) | variables)
+            node = local_node._spawn(command, sink.fileno(), self.environment(number) | PATIENT_ENVIRONMENT | variables)
+        kill_on_exit(node.pid)
         try:
             eventually(lambda: '"event": "ready"' in log.read_text() or node.poll() is not None, "the node starts", 120)
             assert node.poll() is None, log.read_text()

@@ -24,10 +24,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
+from holdfast.audit_devices.common import options as audit_options
 from holdfast.client import local_node
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.raft.messages import SnapshotChunk
 from holdfast.cluster.raft.snapshot_receiver import SnapshotReceiver
+from holdfast.core.audit.broker import AuditBroker
 from holdfast.server.config import raft_timing
 from holdfast.server.main import main
 
@@ -38,6 +40,9 @@ FIRST = 5
 """How much nicer than the nodes the tests are that start them."""
 
 _PATIENT = "HOLDFAST_TESTS_PATIENT"
+PATIENT_ENVIRONMENT = {_PATIENT: "1"}
+"""The variables that `patient` sets, for a forked node that is not a LocalNode."""
+
 _PATIENCE_S = 8.0
 _SNAPSHOT_HOLD_FILE = "HOLDFAST_TESTS_SNAPSHOT_HOLD_FILE"
 
@@ -45,10 +50,22 @@ _spawn = local_node._spawn
 
 
 def patient(nodes: Iterable[local_node.LocalNode]) -> None:
-    """Have these nodes, from their next start on, keep their leader and wait for new connections to each other while a
-    busy machine stalls one of them for seconds. A killed node is noticed as quickly as without this."""
+    """Have these nodes, from their next start on, keep their leader and wait for new connections to each other and for
+    their audit devices while a busy machine stalls one of them for seconds. A killed node is noticed as quickly as
+    without this."""
     for node in nodes:
-        node.environment[_PATIENT] = "1"
+        node.environment |= PATIENT_ENVIRONMENT
+
+
+def _extend_timeouts() -> None:
+    """In a node: apply `patient`."""
+    node: Any = importlib.import_module("holdfast.server.node")
+    node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
+    network: Any = importlib.import_module("holdfast.cluster.peer.network")
+    network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
+    devices: Any = importlib.import_module("holdfast.core.audit.devices")
+    devices.AuditBroker = partial(AuditBroker, deadline_s=_PATIENCE_S)
+    audit_options.TIMEOUT_MS_DEFAULT = int(_PATIENCE_S * 1000)
 
 
 @contextlib.contextmanager
@@ -196,10 +213,7 @@ def _main() -> None:
         os.environ.clear()
         os.environ.update(job["environment"])
         if _PATIENT in os.environ:
-            node: Any = importlib.import_module("holdfast.server.node")
-            node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
-            network: Any = importlib.import_module("holdfast.cluster.peer.network")
-            network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
+            _extend_timeouts()
         if hold_file := os.environ.get(_SNAPSHOT_HOLD_FILE):
             _drop_last_chunks(Path(hold_file))
         for sys.argv[1:] in job["commands"]:

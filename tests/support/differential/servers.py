@@ -8,6 +8,7 @@ import pytest
 import requests
 from support.differential.known import GENERAL, find_problems, load_known
 from support.differential.session import Server, Session
+from support.fork_server import patient
 from support.running import running_cluster
 from support.vault_server import TOKEN, vault_server
 
@@ -52,7 +53,7 @@ def start_servers() -> Iterator[Servers]:
     """Start the three servers on loopback."""
     with contextlib.ExitStack() as stack:
         vaults = [stack.enter_context(vault_server()) for _ in range(2)]
-        holdfast = stack.enter_context(running_cluster(1))
+        holdfast = stack.enter_context(running_cluster(1, lambda cluster: patient(cluster.nodes)))
         http = stack.enter_context(requests.Session())
         http.trust_env, http.verify = False, str(holdfast.cluster.ca_file)
         ours = Server(f"https://{holdfast.cluster.nodes[0].api_address}", holdfast.token, http)
