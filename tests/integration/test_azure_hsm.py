@@ -86,7 +86,8 @@ def test_every_node_uses_the_same_key(azure, keys, running):
     for node in running.cluster.nodes:
         url = f"https://{node.api_address}"
         crypto = azure.make(CryptographyClient, f"{url}/keys/letters/{made.properties.version}")
-        assert crypto.verify(SignatureAlgorithm.es384, digest, crypto.sign(SignatureAlgorithm.es384, digest).signature)
+        signature = crypto.sign(SignatureAlgorithm.es384, digest).signature
+        assert crypto.verify(SignatureAlgorithm.es384, digest, signature).is_valid
 
 
 def test_a_symmetric_key_encrypts_and_wraps_in_hardware(azure, keys):
