@@ -1,13 +1,16 @@
 """An event loop in which time passes only while nobody has anything to do, and then at once: hours in seconds. What
-runs in it must wait for nothing but the loop: no threads, no sockets."""
+runs in it must wait for nothing but the loop: no threads, and no sockets except pairs with both ends in the loop."""
 
 from __future__ import annotations
 
 import asyncio
 import selectors
+import time
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractContextManager
 from functools import wraps
 from typing import Any, TypeVar
+from unittest import mock
 
 from holdfast.cluster.raft import node
 from holdfast.cluster.raft.outbox import Job, OnJobDone
@@ -21,9 +24,11 @@ class _Skipping(selectors.SelectSelector):
     skipped_s = 0.0
 
     def select(self, timeout: float | None = None) -> Any:
+        if ready := super().select(0):
+            return ready
         assert timeout is not None, "everybody waits for somebody else, for ever"
         self.skipped_s += max(timeout, 0.0)
-        return super().select(0)
+        return ready
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
@@ -73,11 +78,22 @@ class LoopWorker:
         return True
 
 
+def _elapsed_time_of(loop: asyncio.AbstractEventLoop) -> AbstractContextManager[object]:
+    """Make `elapsed_s` follow the loop's clock. Deadlines read it, so a real stall could otherwise expire them."""
+    real = time.clock_gettime
+    offset_s = real(time.CLOCK_BOOTTIME) - loop.time()
+
+    def read(clock: int) -> float:
+        return loop.time() + offset_s if clock == time.CLOCK_BOOTTIME else real(clock)
+
+    return mock.patch.object(time, "clock_gettime", read)
+
+
 def run_in_virtual_time(main: Coroutine[Any, Any, T]) -> T:
     """What a coroutine gives, in a loop of its own."""
     before, node.Worker = node.Worker, LoopWorker  # type: ignore[misc, assignment]
     try:
-        with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        with asyncio.Runner(loop_factory=VirtualLoop) as runner, _elapsed_time_of(runner.get_loop()):
             return runner.run(main)
     finally:
         node.Worker = before  # type: ignore[misc]

@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 from support.accounts import AccountsEngine, Outside
 from support.core_node import request_id
 from support.lease_rig import LeaseRig
+from support.virtual_time import virtual
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.pipeline import side_effects as acting
@@ -98,9 +99,8 @@ def test_an_act_that_failed_is_undone_at_once_and_when_none_can_come_late() -> N
     lives(test)
 
 
-async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(acting, "ACT_S", 0.05)
-
+@virtual
+async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on() -> None:
     class Hanging(AccountsEngine):
         async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:

@@ -5,12 +5,13 @@ import json
 import mmap
 import secrets
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from structlog.testing import capture_logs
 from support.core_node import request_id
 from support.local_consensus import Fault
+from support.virtual_time import virtual
 from support.worker_rig import WorkerRig, worker_rig
 
 from holdfast.client.cli.audit_chain import Chains
@@ -113,18 +114,24 @@ async def test_a_read_does_not_share_a_barrier_that_was_sent_before_it_arrived()
         await late
 
 
+@virtual
 async def test_a_worker_serves_no_cached_read_while_its_node_may_not() -> None:
     def refuse() -> None:
         raise Unavailable("this cluster is a DR secondary")
+
+    async def wait_for_a_leader(*, timeout_s: float) -> None:
+        await asyncio.sleep(timeout_s)
+        raise NoLeader("no leader is known")
 
     async with worker_rig() as rig:
         worker, node = rig.workers[0], rig.node
         await worker.ask("update", SECRET, value(1))
         await read(worker)
         node.consensus.set_role(Role.CANDIDATE)
-        with pytest.raises(NoLeader):
-            await read(worker, timeout_s=0.01)
-        assert await read(worker, consistency=Consistency.STALE) == 1
+        with patch.object(node.consensus, "read_barrier", wait_for_a_leader):
+            with pytest.raises(NoLeader):
+                await read(worker)
+            assert await read(worker, consistency=Consistency.STALE) == 1
         node.consensus.set_role(Role.LEADER)
         node.core.stop_serving(refuse, None)
         for request in (("read", SECRET), ("update", SECRET, value(2))):
