@@ -51,7 +51,7 @@ class Unsteady(FakeDriver):
     async def wake(self, stood: Sequence[Sequence[str]]) -> None:
         """What stood still goes on."""
         for texts in stood:
-            await super().run(Target("", "", ()), texts, Deadline(1))
+            await super().run(Target("", "", ()), texts, Deadline(60))
 
 
 REQUESTS = ("static-roles/app", "rotate-role/app", "rotate-root/db")

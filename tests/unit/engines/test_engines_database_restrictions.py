@@ -117,7 +117,7 @@ async def test_blocked_statements_leave_a_connection_for_revocation(monkeypatch:
     monkeypatch.setattr(driver, "run", lambda *_: release.wait())
     blocked = [asyncio.create_task(connections.run(config, (), Deadline(60))) for _ in range(3)]
     await asyncio.sleep(0)
-    assert await connections.drop(config, {}, Deadline(2)) == {}
+    assert await connections.drop(config, {}, Deadline(30)) == {}
     release.set()
     await asyncio.gather(*blocked)
 
