@@ -158,6 +158,7 @@ class Call:
         "caught_up",
         "committed",
         "deadline",
+        "delegated_to_shared",
         "found",
         "guarded",
         "ignored",
@@ -197,6 +198,8 @@ class Call:
         """Whether this is a performance secondary whose primary is unreachable."""
         self.caught_up = False
         """Whether this performance secondary has caught up with its primary since the request arrived."""
+        self.delegated_to_shared = False
+        """Whether a delegating handler has authorized a request to a replicated mount."""
         self.use_claim = b""
         """The marker with which this request reserved one use of its limited-use token; empty if it reserved none."""
         self.noted = False

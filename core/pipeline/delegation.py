@@ -74,6 +74,8 @@ class CallerDelegate:
         if call.namespace_path.scope != scope:
             raise InvalidArgument("the path is in another namespace: send the request to that namespace", field="path")
         route = admitted.route
+        if route.mount is not None and route.view_prefix.startswith("shared/"):
+            parent.delegated_to_shared = True
         if operation.writes and route.mount is not None and route.mount.unused:
             await mark_used(self._txn, ROOT, route.mount_path)
         self._audited.setdefault((operation, path, ""), (call.trail, None))

@@ -76,7 +76,7 @@ class SecondaryWrites:
 
         Such a write found nothing to change, or rests on a listing, which is not a precondition.
         """
-        if not (_needs_confirmation(call, admitted) and _acknowledges(admitted, response)):
+        if not (_needs_confirmation(call, admitted) and _acknowledges(call, admitted, response)):
             return
         if txn.listed or not writes_shared(txn):
             route = admitted.route
@@ -195,13 +195,15 @@ def _needs_confirmation(call: Call, admitted: Admitted) -> bool:
     return writes and not call.caught_up and route.view_prefix.startswith("shared/")
 
 
-def _acknowledges(admitted: Admitted, response: Response) -> bool:
+def _acknowledges(call: Call, admitted: Admitted, response: Response) -> bool:
     """Return whether a response tells the client that replicated data is now as requested.
 
     A credential, a signature or a lookup does not: it is computed from this secondary's copy of the data, like a read.
     """
     if response.refusal or response.login or response.auth or response.lease or response.act:
         return False
+    if call.delegated_to_shared:  # a KV copy, move or restore; those within local mounts must work without the primary
+        return True
     if admitted.context.operation is not Operation.UPDATE or (response.data is None and response.raw is None):
         return True
     return admitted.route.mount is not None and admitted.route.spec.in_turn is True

@@ -78,6 +78,39 @@ async def test_a_deletion_that_lists_includes_the_records_that_the_copy_lacks() 
 
 
 @virtual
+async def test_a_folder_move_includes_the_secrets_that_the_copy_lacks() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", "secret/data/old/a", SECRET)
+        await secondary.catch_up(primary)
+        await primary.ask("update", "secret/data/old/b", SECRET)
+        await secondary.ask("update", "sys/kv/move", {"source": "secret/old/", "destination": "secret/new/"})
+        assert sorted((await primary.ask("list", "secret/metadata/new/"))["keys"]) == ["a", "b"]
+
+
+@virtual
+async def test_a_restore_undoes_a_write_that_the_copy_lacks() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", "secret/data/db", SECRET)
+        await secondary.catch_up(primary)
+        at, secondary.time = primary.snapshot(), primary.time
+        await primary.ask("update", "secret/data/db", {"data": {"a": "mistake"}})
+        await secondary.ask("update", "sys/kv/restore", {"path": "secret/db", "at": at})
+        assert (await primary.ask("read", "secret/data/db"))["data"] == SECRET["data"]
+
+
+@virtual
+async def test_a_move_within_a_local_mount_does_not_need_the_primary() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", "sys/mounts/here", {"type": "kv", "options": {"version": "2"}, "local": True})
+        await secondary.catch_up(primary)
+        await secondary.ask("update", "here/data/old/a", SECRET)
+        secondary.disconnect(primary)
+        await asyncio.sleep(10)
+        await secondary.ask("update", "sys/kv/move", {"source": "here/old/", "destination": "here/new/"})
+        assert (await secondary.ask("read", "here/data/new/a"))["data"] == SECRET["data"]
+
+
+@virtual
 async def test_a_write_is_not_rejected_because_the_copy_is_stale() -> None:
     async with primary_and_secondary() as (primary, secondary):
         await primary.ask("update", "secret/data/new", SECRET)
