@@ -324,8 +324,8 @@ async def _remove_by_value(work: _BatchContext, item: Mapping[str, Any]) -> dict
     if more:
         work.refusal = (
             f"a request examines at most {tokens.TOKENS_OF_VALUE_MAX:,} tokens of a value: the matching ones were"
-            " deleted, but others may remain. Repeat the request with expiration=any until it succeeds, or name one"
-            " expiration time"
+            " deleted, but others may remain. To delete all tokens of the value, repeat the request with"
+            " expiration=any until it succeeds. To delete only some, name one expiration time per request"
         )
     return {}
 
