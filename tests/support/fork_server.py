@@ -50,9 +50,8 @@ _spawn = local_node._spawn
 
 
 def patient(nodes: Iterable[local_node.LocalNode]) -> None:
-    """Have these nodes, from their next start on, keep their leader and wait for new connections to each other and for
-    their audit devices while a busy machine stalls one of them for seconds. A killed node is noticed as quickly as
-    without this."""
+    """Have these nodes, from their next start on, keep their leader and wait for new connections to each other while a
+    busy machine stalls one of them for seconds. A killed node is noticed as quickly as without this."""
     for node in nodes:
         node.environment |= PATIENT_ENVIRONMENT
 
@@ -63,6 +62,10 @@ def _extend_timeouts() -> None:
     node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
     network: Any = importlib.import_module("holdfast.cluster.peer.network")
     network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
+
+
+def _extend_audit_timeouts() -> None:
+    """In every forked node: a stall while an audit entry is written must not fail the request."""
     devices: Any = importlib.import_module("holdfast.core.audit.devices")
     devices.AuditBroker = partial(AuditBroker, deadline_s=_PATIENCE_S)
     audit_options.TIMEOUT_MS_DEFAULT = int(_PATIENCE_S * 1000)
@@ -212,6 +215,7 @@ def _main() -> None:
     if (job := _serve(client)) is not None:
         os.environ.clear()
         os.environ.update(job["environment"])
+        _extend_audit_timeouts()
         if _PATIENT in os.environ:
             _extend_timeouts()
         if hold_file := os.environ.get(_SNAPSHOT_HOLD_FILE):
