@@ -109,7 +109,10 @@ def report_open_sessions(privilege: str) -> HoldfastError:
     privilege: the database privilege that the engine's own user needs to terminate them, such as pg_signal_backend.
     """
     log.warning("database_sessions_not_terminated", needed_privilege=privilege)
-    return FailedPrecondition(f"the user's open sessions cannot be terminated: grant {privilege} to the administrator")
+    return FailedPrecondition(
+        f"the user's open sessions cannot be terminated: grant {privilege} to the administrator. If it has that"
+        " privilege, the database is slow to end them: revoke the lease again"
+    )
 
 
 def redact_url(url: str) -> str:
