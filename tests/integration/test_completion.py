@@ -3,7 +3,7 @@
 import os
 import pty
 import select
-import signal
+import subprocess
 import sys
 import time
 from collections.abc import Iterator
@@ -52,14 +52,16 @@ class Bash:
 
 @contextmanager
 def bash(environment: dict[str, str]) -> Iterator[Bash]:
-    process, descriptor = pty.fork()
-    if not process:
-        os.execvpe("bash", ["bash", "--norc", "-i"], environment)
+    # After pty.fork(), gRPC's fork handlers could crash the child before it runs the shell.
+    descriptor, terminal = pty.openpty()
+    command = ["setsid", "--ctty", "bash", "--norc", "-i"]
+    process = subprocess.Popen(command, env=environment, stdin=terminal, stdout=terminal, stderr=terminal)
+    os.close(terminal)
     try:
         yield Bash(descriptor)
     finally:
-        os.kill(process, signal.SIGKILL)
-        os.waitpid(process, 0)
+        process.kill()
+        process.wait()
         os.close(descriptor)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -18,8 +19,11 @@ class Certificates:
             subprocess.run(
                 ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
                  "-days", "2", "-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.crt", *options],
-                user=user, cwd=folder, check=True, capture_output=True,
+                cwd=folder, check=True, capture_output=True,
             )  # fmt: skip
+            if user:
+                for suffix in ("key", "crt"):
+                    shutil.chown(folder / f"{name}.{suffix}", user)
 
     def read(self, *files: str) -> str:
         """Return the concatenated content of files such as ca.crt."""

@@ -99,9 +99,10 @@ class Postgres:
 
     def _run(self, program: str, *arguments: str) -> None:
         command = [str(self._programs / program), *arguments]
-        done = subprocess.run(
-            command, user=self._user, cwd="/", capture_output=True, text=True, stdin=subprocess.DEVNULL
-        )
+        if self._user:
+            # With `user=`, subprocess forks, and gRPC's fork handlers can crash the child before it runs the program.
+            command = [require("setpriv"), f"--reuid={self._user}", *command]
+        done = subprocess.run(command, cwd="/", capture_output=True, text=True, stdin=subprocess.DEVNULL)
         assert done.returncode == 0, done.stderr
 
 
