@@ -490,8 +490,9 @@ class HangingStore(MemoryStore):
         self.hangs = False
 
     def sync(self) -> None:
-        self.hangs = not self.free.is_set()
-        self.free.wait()
+        if not self.free.is_set():
+            self.hangs = True
+            self.free.wait()
         super().sync()
 
 
@@ -511,6 +512,7 @@ def test_stop_does_not_wait_for_a_hung_disk_for_ever() -> None:
         await until(lambda: node.status().ready)
         store.free.clear()
         write = asyncio.ensure_future(node.propose(put(b"k", b"v"), timeout_s=WAIT_S))
+        await asyncio.sleep(0)  # propose it now: the sync that hangs may be an earlier one
         await until(lambda: store.hangs)
         with pytest.raises(StorageFailed):
             await node.stop()
