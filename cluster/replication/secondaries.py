@@ -17,7 +17,7 @@ from holdfast.cluster.replication.records import (
     Site,
     reserve_filters,
 )
-from holdfast.cluster.replication.state_writer import ReplicationStateWriter
+from holdfast.cluster.replication.state_writer import ReplicationStateWriter, reevaluated
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 from holdfast.storage.batch import Batch
 
@@ -28,6 +28,7 @@ INVITATIONS_MAX, SECONDARIES_MAX = 16, 16
 class Secondaries(ReplicationStateWriter):
     """The state changes that a primary makes for its secondaries."""
 
+    @reevaluated
     async def enable_primary(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Make this cluster a primary, unless it is one. A performance secondary becomes a primary for
         DR secondaries.
@@ -44,6 +45,7 @@ class Secondaries(ReplicationStateWriter):
             )
         return self._primary(mode)
 
+    @reevaluated
     async def invite(
         self,
         name: str,
@@ -85,6 +87,7 @@ class Secondaries(ReplicationStateWriter):
         await self._store(replace(replication_state, invitations=(*reserved, *valid, invitation)))
         return secret
 
+    @reevaluated
     async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
         """Consume a secondary activation token and register the secondary. Raises PermissionDenied."""
         replication_state = self._primary()
@@ -142,6 +145,7 @@ class Secondaries(ReplicationStateWriter):
             known = (*replication_state.secondaries, *replication_state.invitations)
         return next((holder.filter for holder in known if holder.id == name and holder.mode is Mode.PERFORMANCE), None)
 
+    @reevaluated
     async def stop_writes_after(self, seconds: int) -> ReplicationState:
         """Set how long this primary accepts writes without contact with its secondaries; 0 disables the limit."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))

@@ -1,10 +1,12 @@
 """The base for changes of the replication state. Each change is one batch with the current state as a precondition, so
-only one of two concurrent changes succeeds.
+concurrent changes cannot overwrite each other.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import functools
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from msgspec.structs import replace
 
@@ -27,6 +29,40 @@ from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.storage.batch import Batch, Precondition, Put
 
 COMMIT_S = 10.0
+EVALUATIONS_MAX = 4
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+_Writer = TypeVar("_Writer", bound="ReplicationStateWriter")
+
+
+async def reevaluate(state_tracker: ReplicationStateTracker, change: Callable[[], Awaitable[_T]]) -> _T:
+    """Run a change, and run it again if it conflicts with another change of the replication state.
+
+    The leader stores the reports of other clusters in the background, which must not fail an operator's request.
+    `change` must read the state itself and check all its conditions each time.
+    """
+    for _ in range(EVALUATIONS_MAX - 1):
+        revision = state_tracker.revision
+        try:
+            return await change()
+        except Conflict:
+            if state_tracker.revision == revision:
+                raise
+    return await change()
+
+
+def reevaluated(
+    method: Callable[Concatenate[_Writer, _P], Awaitable[_T]],
+) -> Callable[Concatenate[_Writer, _P], Coroutine[Any, Any, _T]]:
+    """Apply `reevaluate` to a method of a ReplicationStateWriter."""
+
+    @functools.wraps(method)
+    async def run(writer: _Writer, /, *arguments: _P.args, **options: _P.kwargs) -> _T:
+        state_tracker = writer._state_tracker  # noqa: SLF001  (this is one of its methods)
+        return await reevaluate(state_tracker, lambda: method(writer, *arguments, **options))
+
+    return run
 
 
 class ReplicationStateWriter:

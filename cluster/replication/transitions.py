@@ -33,7 +33,7 @@ from holdfast.cluster.replication.records import (
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.secondaries import Secondaries
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
-from holdfast.cluster.replication.state_writer import COMMIT_S
+from holdfast.cluster.replication.state_writer import COMMIT_S, reevaluated
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
     FailedPrecondition,
@@ -99,6 +99,7 @@ class Transitions(Secondaries):
         else:
             await self._store(remaining, Batch(deletes=deletes))
 
+    @reevaluated
     async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Stop accepting writes and become a secondary without a primary. Secondaries still receive the last writes."""
         replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
@@ -191,6 +192,7 @@ class Transitions(Secondaries):
         final_puts = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
         return await self._store(replication_state, Batch(puts=final_puts, deletes=taken_over.deletes))
 
+    @reevaluated
     async def forget_primary(self, mode: Mode) -> ReplicationState:
         """Detach this secondary from its primary. An unfinished full copy from the primary is undone."""
         async with self._promotion:
@@ -213,19 +215,24 @@ class Transitions(Secondaries):
         force: promote even if the data is from an earlier primary.
         """
         async with self._promotion:
-            _, part = self._secondary(mode)
-            self._held(part, force=force)
-            synced_ms = self._synced_ms()
-            await self._wait_for_fencing(part)
-            replication_state, part = self._secondary(mode)
-            if part.superseded is not None:  # it has forgotten its primary and siblings, and would announce to nobody
-                self._reporter.resume()
-                raise FailedPrecondition(
-                    f"{part.superseded.site.name} has just been promoted, and this cluster is about to follow it: check"
-                    " the status, and promote again only if this cluster should replace that one"
-                )
-            await self._store(replication_state.with_following(replace(part, promoting=True)))
-            return await self._become_primary(synced_ms)
+            return await self._become_primary(await self._begin_promotion(mode, force=force))
+
+    @reevaluated
+    async def _begin_promotion(self, mode: Mode, *, force: bool) -> int | None:
+        """Wait for the old primary to stop, and store the `promoting` flag. Return `_synced_ms` before the wait."""
+        _, part = self._secondary(mode)
+        self._held(part, force=force)
+        synced_ms = self._synced_ms()
+        await self._wait_for_fencing(part)
+        replication_state, part = self._secondary(mode)
+        if part.superseded is not None:  # it has forgotten its primary and siblings, and would announce to nobody
+            self._reporter.resume()
+            raise FailedPrecondition(
+                f"{part.superseded.site.name} has just been promoted, and this cluster is about to follow it: check"
+                " the status, and promote again only if this cluster should replace that one"
+            )
+        await self._store(replication_state.with_following(replace(part, promoting=True)))
+        return synced_ms
 
     async def resume_promotion(self) -> None:
         """Finish a promotion that was interrupted, on this or another leader."""

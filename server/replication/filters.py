@@ -12,6 +12,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.extent import extent_of
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, ReplicationState, encode
 from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME
@@ -73,6 +74,9 @@ class PathFilters:
 
         Raises InvalidArgument for a path that is neither a mount nor a namespace, unless the filter already denies it.
         """
+        await reevaluate(self._replication.state_tracker, lambda: self._set(name, paths, allow=allow))
+
+    async def _set(self, name: str, paths: Sequence[str], *, allow: bool) -> None:
         old, revision = self._filter_of(name), self._replication.state_tracker.revision
         layout = await self._layout()
         targets = {target.path: target for target in layout.targets}

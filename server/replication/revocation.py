@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.seal import SealManager
@@ -22,6 +23,13 @@ async def revoke_secondary(
     name: str, replication: Replication, raft: RaftNode, seal: SealManager, runtime: Runtime
 ) -> tuple[str, ...]:
     """Revoke a secondary or its unused token. Returns warnings. Raises as `Secondaries.revoke`."""
+    # The conflicting change may have activated this secondary, so the need for new keys is decided again.
+    return await reevaluate(replication.state_tracker, lambda: _revoke(name, replication, raft, seal, runtime))
+
+
+async def _revoke(
+    name: str, replication: Replication, raft: RaftNode, seal: SealManager, runtime: Runtime
+) -> tuple[str, ...]:
     await seal.refresh()
     replication_state = replication.state_tracker.current
     if replication_state is None or all(secondary.id != name for secondary in replication_state.secondaries):

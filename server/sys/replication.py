@@ -12,6 +12,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import unsent
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.seal import SealManager
@@ -330,10 +331,14 @@ class ReplicationPaths:
         return self._changed("demoted", await self._replication.transitions.demote(_mode(ctx)), _mode(ctx))
 
     async def _disable(self, ctx: ActionContext) -> Response:
-        mode, following = _mode(ctx), self._replication.state_tracker.following
-        if following is not None and following.mode is mode:
-            raise FailedPrecondition(f"this cluster is a secondary: use {mode.value}/secondary/disable")
-        await self._replication.transitions.disable(mode)
+        mode, state_tracker = _mode(ctx), self._replication.state_tracker
+
+        async def disable() -> None:
+            if (following := state_tracker.following) is not None and following.mode is mode:
+                raise FailedPrecondition(f"this cluster is a secondary: use {mode.value}/secondary/disable")
+            await self._replication.transitions.disable(mode)
+
+        await reevaluate(state_tracker, disable)
         self._event("replication_disabled")
         return Response()
 
@@ -470,9 +475,13 @@ class ReplicationPaths:
 
     async def _leave(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)
-        if not self._replication.state_tracker.secondary:
-            raise FailedPrecondition("this cluster is not a secondary")
-        await self._replication.transitions.disable(mode)
+
+        async def disable() -> None:
+            if not self._replication.state_tracker.secondary:
+                raise FailedPrecondition("this cluster is not a secondary")
+            await self._replication.transitions.disable(mode)
+
+        await reevaluate(self._replication.state_tracker, disable)
         self._event("replication_disabled")
         return Response()
 

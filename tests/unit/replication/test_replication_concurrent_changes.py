@@ -1,0 +1,62 @@
+"""Changes of the replication state that coincide with each other, or with a report that the leader stores."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+from support.two_clusters import clusters, copy
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication.records import Mode, Role
+from holdfast.proto.errors import PermissionDenied
+
+AT_PRIMARY = {
+    "invite": (lambda changes: changes.invite("new", ttl_s=60), lambda state: state.invitations[0].id == "new"),
+    "limit": (lambda changes: changes.stop_writes_after(60), lambda state: state.stop_writes_after_s == 60),
+    "demote": (lambda changes: changes.demote(), lambda state: state.role is Role.SECONDARY),
+}
+
+
+@pytest.mark.parametrize("name", AT_PRIMARY)
+@virtual
+async def test_a_command_at_the_primary_succeeds_while_a_report_is_stored(name: str) -> None:
+    command, is_done = AT_PRIMARY[name]
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        primary = await a.leading()
+        (secondary,) = primary.state_tracker.current.secondaries
+        await asyncio.gather(
+            primary.transitions.apply_secondary_report(secondary.id, replace(secondary.site, name="renamed"), ()),
+            command(primary.transitions),
+        )
+        assert is_done(primary.state_tracker.current)
+
+
+@pytest.mark.parametrize("promotes", [True, False])
+@virtual
+async def test_a_command_at_the_secondary_succeeds_while_a_report_is_stored(*, promotes: bool) -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        secondary = await b.leading()
+        changes, state = secondary.transitions, secondary.state_tracker.current
+        await asyncio.gather(
+            changes._store(replace(state, primary=replace(state.primary, name="renamed"))),
+            changes.promote(force=False) if promotes else changes.forget_primary(Mode.DR),
+        )
+        state = secondary.state_tracker.current
+        assert (state.role, state.primary) == (Role.PRIMARY if promotes else Role.SECONDARY, None)
+
+
+@virtual
+async def test_a_secondary_token_admits_only_one_of_two_concurrent_clusters() -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        primary = await a.leading()
+        site = primary.state_tracker.current.secondaries[0].site
+        secret = await primary.transitions.invite("new", ttl_s=60)
+        first, second = await asyncio.gather(
+            *(primary.transitions.admit(secret, b"", replace(site, cluster_id=id_)) for id_ in ("one", "two")),
+            return_exceptions=True,
+        )
+        assert (first.site.cluster_id, type(second)) == ("one", PermissionDenied)
+        assert len(primary.state_tracker.current.secondaries) == 2
