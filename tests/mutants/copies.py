@@ -108,7 +108,7 @@ MUTANTS = (
         "promotion_does_not_wait",
         "two primaries take writes, though the first was to stop without its secondary",
         source("transitions"),
-        "            await self._wait_for_fencing(part)\n",
+        "        await self._wait_for_fencing(part)\n",
         "",
         (clusters("a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promotion_waits_for_that"),),
     ),
