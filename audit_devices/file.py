@@ -5,7 +5,9 @@ An entry counts as recorded once the operating system has it: it survives a cras
 a power failure. A partial write is truncated, so the file always ends with a complete line.
 
 With `file_path=stdout` the lines go to the node's standard output, for container log collectors, and each start begins
-a new hash chain. The node's own log goes to standard error.
+a new hash chain. The node's own log goes to standard error. A named pipe is treated alike.
+
+A device uses only a file that the node's `Destinations` permit, and that is new, empty or already an audit log.
 
 Worker process N writes its own file beside the node's: `audit.worker-N.log` for `audit.log`. If it cannot open that
 file, the main process writes the worker's entries to the node's file. Audit search relies on these names and on the
@@ -20,23 +22,27 @@ import fcntl
 import os
 import queue
 import re
+import select
 import stat
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from holdfast.audit_devices.common.destinations import STDOUT, UNRESTRICTED, Destinations
+from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, is_audit_log
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
-LINE_BYTES_MAX = 16 * 1024 * 1024
-"""How far back from the end of a file to search for its last line, in bytes."""
-
-_STDOUT = "stdout"
+_STDOUT_NAMES = (STDOUT, "/dev/stdout")
+_NOT_REGULAR = "file_path is a link, a directory or a device: name a regular file, a named pipe or stdout"
 _BATCH_MAX = 256
+
+_PIPE_TIMEOUT_MS = 2000
+"""How long a write waits for the reader of a full pipe."""
 
 WRITE_BACK_BYTES = 1024 * 1024
 """How many bytes are written before the kernel is asked to start flushing them to disk (writeback).
@@ -67,26 +73,33 @@ class FileDevice:
     type = "file"
     options: Mapping[str, Field] = _OPTIONS
 
+    def __init__(self, destinations: Destinations = UNRESTRICTED) -> None:
+        self._destinations = destinations
+
     def check(self, options: Mapping[str, str]) -> None:
         _Settings(options, "node")
 
     def folder(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
         """Return the directory that the device writes to, or None for standard output."""
-        file = self.log_file(options, node_id=node_id)
-        return None if file is None else file.parent
+        settings = _Settings(options, node_id)
+        return None if settings.to_stdout else settings.path.parent
 
     def log_file(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
-        """Return the node's current log file, or None for standard output."""
+        """Return the node's current log file, or None for standard output and for a pipe."""
         settings = _Settings(options, node_id)
-        return None if settings.to_stdout else settings.path
+        return None if settings.to_stdout or _is_pipe(settings.path) else settings.path
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options, node_id)
+        if settings.to_stdout:
+            sink_type: Callable[[_Settings, Chain, Destinations], _FileSink] = _StdoutSink
+        else:
+            sink_type = _PipeSink if await asyncio.to_thread(_is_pipe, settings.path) else _FileSink
         if chain.worker:
-            if settings.to_stdout:  # long lines from several processes would be interleaved
+            if sink_type is not _FileSink:  # long lines from several processes would be interleaved
                 raise SingleWriter
             settings.path = settings.path.with_stem(f"{settings.path.stem}.worker-{chain.worker}")
-        sink = (_StdoutSink if settings.to_stdout else _FileSink)(settings, chain)
+        sink = sink_type(settings, chain, self._destinations)
         opening = asyncio.get_running_loop().run_in_executor(None, sink.open)
         try:
             await asyncio.shield(opening)
@@ -107,10 +120,10 @@ class _Settings:
     def __init__(self, options: Mapping[str, str], node_id: str) -> None:
         value = parse(options, _OPTIONS)
         path = value["file_path"]
-        self.to_stdout = path == _STDOUT
-        if not path.startswith("/") and not self.to_stdout:
+        self.to_stdout = path in _STDOUT_NAMES
+        if (not path.startswith("/") and not self.to_stdout) or "\0" in path:
             raise InvalidArgument('file_path must be an absolute path, or "stdout"', field="file_path")
-        self.path = Path(path.replace("{node_id}", node_id))
+        self.node_path = self.path = Path(path.replace("{node_id}", node_id))  # a worker changes `path`
         try:
             self.mode = int(value["mode"] or "0600", 8)
         except ValueError:
@@ -169,7 +182,8 @@ class _Waiting:
 class _FileSink:
     """An open log file and its writer thread. Only that thread touches the file."""
 
-    def __init__(self, settings: _Settings, chain: Chain) -> None:
+    def __init__(self, settings: _Settings, chain: Chain, destinations: Destinations) -> None:
+        self._destinations = destinations
         self._settings = settings
         self._chain = chain
         self._entries: queue.SimpleQueue[_Waiting | None] = queue.SimpleQueue()
@@ -245,7 +259,7 @@ class _FileSink:
         view = memoryview(lines)
         try:
             while view:
-                view = view[os.write(self._descriptor, view) :]
+                view = view[self._write_some(view) :]
             if settings.sync:
                 os.fdatasync(self._descriptor)
         except OSError:
@@ -255,6 +269,9 @@ class _FileSink:
         self._size += len(lines)
         if not 0 <= self._size - self._written_back < WRITE_BACK_BYTES:
             self._write_back()
+
+    def _write_some(self, data: memoryview) -> int:
+        return os.write(self._descriptor, data)
 
     def _write_back(self) -> None:
         """Start writeback of the written data. If the file system does not support this, it writes back later."""
@@ -305,7 +322,20 @@ class _FileSink:
         self._open_file(go_on=False)
         if self._settings.files_max:
             for old in self._rotated()[: -self._settings.files_max]:
-                old.unlink(missing_ok=True)
+                if self._is_own_log(old):
+                    old.unlink(missing_ok=True)
+
+    def _is_own_log(self, path: Path) -> bool:
+        """Return whether a file with the name of a rotated file is one, and not, for example, a dated backup."""
+        try:
+            self._destinations.check_unprotected(path, "file_path")
+            descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        except (OSError, FailedPrecondition):
+            return False
+        try:
+            return stat.S_ISREG(os.fstat(descriptor).st_mode) and is_audit_log(descriptor)
+        finally:
+            os.close(descriptor)
 
     def _rotated(self) -> list[Path]:
         """List the rotated files, oldest first."""
@@ -322,18 +352,28 @@ class _FileSink:
             Otherwise the chain continues from its state in memory.
         """
         settings = self._settings
+        self._destinations.check_path(settings.node_path, "file_path")
+        if settings.path != settings.node_path:
+            self._destinations.check_unprotected(settings.path, "file_path")
+        with contextlib.suppress(FileNotFoundError):
+            if not stat.S_ISREG(settings.path.lstat().st_mode):  # merely opening a device can have an effect
+                raise FailedPrecondition(_NOT_REGULAR)
         flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
         descriptor = os.open(settings.path, flags, settings.mode)
         try:
             status = os.fstat(descriptor)
             if not stat.S_ISREG(status.st_mode):
-                raise FailedPrecondition("file_path is not a regular file")
+                raise FailedPrecondition(_NOT_REGULAR)
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise FailedPrecondition(
                     "another process is writing this file: give each node its own file, with {node_id} in file_path"
                 ) from None
+            if not is_audit_log(descriptor):
+                raise FailedPrecondition(
+                    "file_path is an existing file that is not an audit log: choose another path, or move the file away"
+                )
             size = _whole_lines(descriptor, status.st_size)
             if size < status.st_size:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
@@ -348,7 +388,7 @@ class _FileSink:
     def _resume_after(self, descriptor: int, size: int) -> None:
         if size:
             self._chain.resume(_last_line(descriptor, size))
-        elif rotated := self._rotated():
+        elif (rotated := self._rotated()) and self._is_own_log(rotated[-1]):
             with rotated[-1].open("rb") as file:
                 end = _whole_lines(file.fileno(), os.fstat(file.fileno()).st_size)
                 if end:
@@ -359,6 +399,7 @@ class _StdoutSink(_FileSink):
     """Standard output, which is neither rotated nor read back."""
 
     def _open_file(self, *, go_on: bool = True) -> None:  # noqa: ARG002  (as for files)
+        self._destinations.check_stdout()
         self._chain.name_lines()
         self._descriptor = os.dup(1)
 
@@ -370,6 +411,53 @@ class _StdoutSink(_FileSink):
         self._chain.start_new_chain()
         with contextlib.suppress(OSError):
             os.write(self._descriptor, b"\n")
+
+
+class _PipeSink(_FileSink):
+    """A named pipe, which must have a reader. It is neither rotated nor read back."""
+
+    _has_partial_line = False
+
+    def _open_file(self, *, go_on: bool = True) -> None:  # noqa: ARG002  (as for files)
+        self._destinations.check_path(self._settings.path, "file_path")
+        descriptor = os.open(self._settings.path, os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC)
+        if not stat.S_ISFIFO(os.fstat(descriptor).st_mode):
+            os.close(descriptor)
+            raise FailedPrecondition("file_path is no longer a named pipe: create the pipe again")
+        self._chain.name_lines()
+        self._descriptor = descriptor
+
+    def _follow_the_path(self) -> None:
+        """Reopen the pipe after a failure, and terminate the line that the failure interrupted."""
+        if self._descriptor < 0:
+            self._open_file()
+        if self._has_partial_line:
+            try:
+                self._write_some(memoryview(b"\n"))
+            except OSError:
+                self._cut_off()
+                raise
+
+    def _write_some(self, data: memoryview) -> int:
+        writable = select.poll()
+        writable.register(self._descriptor, select.POLLOUT)
+        writable.poll(_PIPE_TIMEOUT_MS)
+        count = os.write(self._descriptor, data)  # raises BlockingIOError if the pipe is still full
+        self._has_partial_line = data[count - 1] != ord("\n")
+        return count
+
+    def _cut_off(self) -> None:
+        """Close the pipe and start a new hash chain, because the reader may have received some of the lines."""
+        self._chain.start_new_chain()
+        os.close(self._descriptor)
+        self._descriptor = -1
+
+
+def _is_pipe(path: Path) -> bool:
+    try:
+        return stat.S_ISFIFO(path.lstat().st_mode)
+    except OSError:
+        return False
 
 
 def _whole_lines(descriptor: int, size: int) -> int:

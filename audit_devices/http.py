@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import re
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from holdfast.audit_devices.common.delivery import BatchRejected, Sender
+from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import tls_context, write_timeout_s
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
@@ -30,6 +32,11 @@ _AGAIN = (408, 425, 429)
 """The 4xx statuses that are retried, because they do not reject the content."""
 
 _UNAUTHORIZED = (401, 403)
+
+_AUTHORIZATION_BYTES_MAX = 8192
+
+_WITH_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9_-]* +\S.*")
+"""An authentication scheme and its credentials, such as "Bearer abc" (RFC 9110, section 11.4)."""
 
 _OPTIONS: Mapping[str, Field] = {
     "uri": Text('URL to POST entries to, such as "https://collector.example/audit".', bytes_max=4096),
@@ -50,12 +57,18 @@ class HttpDevice:
     type = "http"
     options: Mapping[str, Field] = _OPTIONS
 
+    def __init__(self, destinations: Destinations = UNRESTRICTED) -> None:
+        self._destinations = destinations
+
     def check(self, options: Mapping[str, str]) -> None:
         _Settings(options)
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
         settings = _Settings(options)
-        sender = Sender(_Posts(settings), chain, timeout_s=settings.timeout_s, line_bytes_max=LINE_BYTES_MAX)
+        address = urlsplit(settings.uri)
+        self._destinations.check_address(address.hostname or "", address.port or (443 if settings.tls else 80), "uri")
+        posts = await asyncio.to_thread(_Posts, settings, self._destinations)  # it reads files
+        sender = Sender(posts, chain, timeout_s=settings.timeout_s, line_bytes_max=LINE_BYTES_MAX)
         return await sender.open()
 
 
@@ -103,12 +116,13 @@ def _file(value: Mapping[str, str], name: str) -> str:
 class _Posts:
     """A Transport over one keep-alive HTTP connection. The client blocks, so each connection has its own thread."""
 
-    def __init__(self, settings: _Settings) -> None:
+    def __init__(self, settings: _Settings, destinations: Destinations) -> None:
+        self._destinations = destinations
         self._settings = settings
         self._headers = {"Content-Type": "application/x-ndjson"}
         self._context = tls_context(settings.ca_file) if settings.tls else None
         if settings.authorization_file:
-            self._headers["Authorization"] = _authorization(settings.authorization_file)
+            self._headers["Authorization"] = _authorization(settings.authorization_file, destinations)
         self._connection: http.Connection | None = None
         self._thread: ThreadPoolExecutor | None = None
         self.acknowledges = True
@@ -149,7 +163,9 @@ class _Posts:
         file, before = self._settings.authorization_file, self._headers.get("Authorization")
         if file:
             try:
-                read = asyncio.get_running_loop().run_in_executor(self._thread, _authorization, file)
+                read = asyncio.get_running_loop().run_in_executor(
+                    self._thread, _authorization, file, self._destinations
+                )
                 self._headers["Authorization"] = await read
             except FailedPrecondition:
                 return False
@@ -163,11 +179,21 @@ class _Posts:
             thread.shutdown(wait=False)
 
 
-def _authorization(path: str) -> str:
+def _authorization(path: str, destinations: Destinations) -> str:
+    """Read the header's value. It is sent to a receiver that the API names, so it must not be another credential."""
+    destinations.check_path(path, "authorization_file")
     try:
-        value = Path(path).read_text("ascii").strip()
+        if not Path(path).is_file():
+            raise FileNotFoundError
+        with Path(path).open(encoding="ascii") as file:
+            value = file.read(2 * _AUTHORIZATION_BYTES_MAX).strip()
     except (OSError, ValueError):
         raise FailedPrecondition("authorization_file cannot be read on this node") from None
-    if not value or len(value) > 8192 or not value.isprintable():
+    if not value or len(value) > _AUTHORIZATION_BYTES_MAX or not value.isprintable():
         raise FailedPrecondition("authorization_file must contain one line: the value of the Authorization header")
+    if not _WITH_SCHEME.fullmatch(value) and not destinations.lists(path):
+        raise FailedPrecondition(
+            'authorization_file must begin with a scheme, such as "Bearer ": add the scheme, or list the file in'
+            " audit.allowed_destinations of every node"
+        )
     return value

@@ -1,15 +1,16 @@
 """The `socket` audit device: sends one JSON object per line over TCP, UDP or a Unix socket. The options are Vault's.
 
 The receiver acknowledges nothing, so an entry counts as recorded once the local kernel has accepted it. An entry that
-is
-lost later shows as a gap in the hash chain.
+is lost later shows as a gap in the hash chain.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 
 from holdfast.audit_devices.common.delivery import Sender
+from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import host_and_port, write_timeout_s
 from holdfast.audit_devices.common.transports import DATAGRAM_BYTES_MAX, Datagrams, Streams
 from holdfast.core.plugin import Field, Text
@@ -32,11 +33,19 @@ class SocketDevice:
     type = "socket"
     options: Mapping[str, Field] = _OPTIONS
 
+    def __init__(self, destinations: Destinations = UNRESTRICTED) -> None:
+        self._destinations = destinations
+
     def check(self, options: Mapping[str, str]) -> None:
         _sender(options, Chain(lambda _: ""))
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
-        return await _sender(options, chain).open()
+        sender, value = _sender(options, chain), parse(options, _OPTIONS)
+        if value["socket_type"] == "unix":
+            await asyncio.to_thread(self._destinations.check_path, value["address"], "address")
+        else:
+            self._destinations.check_address(*host_and_port(value["address"], "address"), "address")
+        return await sender.open()
 
 
 def _sender(options: Mapping[str, str], chain: Chain) -> Sender:

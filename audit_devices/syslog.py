@@ -8,6 +8,7 @@ accepted it. An entry that is lost later shows as a gap in the hash chain.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 import socket
@@ -15,6 +16,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
 from holdfast.audit_devices.common.delivery import Sender
+from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.options import host_and_port, tls_context, write_timeout_s
 from holdfast.audit_devices.common.transports import Datagrams, Streams
 from holdfast.core.plugin import Field, Text
@@ -61,11 +63,19 @@ class SyslogDevice:
     type = "syslog"
     options: Mapping[str, Field] = _OPTIONS
 
+    def __init__(self, destinations: Destinations = UNRESTRICTED) -> None:
+        self._destinations = destinations
+
     def check(self, options: Mapping[str, str]) -> None:
         _Settings(options)
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
-        return await _Settings(options).sender(chain, node_id).open()
+        settings = _Settings(options)
+        if settings.path:
+            await asyncio.to_thread(self._destinations.check_path, settings.path, "address")
+        else:
+            self._destinations.check_address(settings.host, settings.port, "address")
+        return await settings.sender(chain, node_id).open()
 
 
 class _Settings:

@@ -10,10 +10,6 @@ from typing import Any
 import msgspec
 import structlog
 
-from holdfast.audit_devices.file import FileDevice
-from holdfast.audit_devices.http import HttpDevice
-from holdfast.audit_devices.socket import SocketDevice
-from holdfast.audit_devices.syslog import SyslogDevice
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
@@ -21,18 +17,15 @@ from holdfast.core.audit.devices import TEST_S, AuditDevices
 from holdfast.core.audit.table import Device
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
-from holdfast.core.plugin.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.audit_search import SearchPeers
+from holdfast.server.audit_settings import DeviceSettings
 from holdfast.server.forwarding import call_member
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.transaction import Transaction
-
-DEVICE_TYPES: tuple[Callable[[], AuditDeviceType], ...] = (FileDevice, SyslogDevice, SocketDevice, HttpDevice)
-"""The supported audit device types. Register a new type here."""
 
 STEP_DOWN_EVERY_S = 10.0
 """Seconds between leadership transfer attempts by a leader that cannot audit."""
@@ -59,19 +52,22 @@ class Auditing:
         metrics: Metrics,
         runtime: Runtime,
         calls: PeerCalls,
+        settings: DeviceSettings,
     ) -> None:
         self._node_id = node_id
         self._calls = calls
         serve_member(calls, TEST_CALL, self._serve_test, runtime.on_fatal)
         self.devices = AuditDevices(
-            {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
+            **settings,
             node_id=node_id,
             runtime=runtime,
             on_failure=self._device_failed,
             on_outage=self._outage,
             elsewhere=self._elsewhere,
         )
-        self._local_search = NodeSearch(node_id, self.devices.types, lambda: Transaction(consensus, barrier()))
+        self._local_search = NodeSearch(
+            node_id, self.devices.types, lambda: Transaction(consensus, barrier()), declared=self.devices.declared
+        )
         peers = SearchPeers(self._local_search, calls, self._other_members, runtime.on_fatal)
         self.search = ClusterSearch(self._local_search, peers)
         self._metrics = metrics

@@ -271,6 +271,26 @@ class ProxySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     no_proxy: tuple[str, ...] = ()
 
 
+class AuditDeviceSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A declared audit device, with the parameters of `sys/audit`. path: defaults to the type."""
+
+    type: str
+    path: str = ""
+    description: str = ""
+    options: dict[str, str | int | bool] = {}
+
+
+class AuditSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """This node's audit devices, and its restrictions on those that are enabled through the API.
+
+    allowed_destinations: see `audit_devices/common/destinations.py`. None allows all but the node's own files.
+    """
+
+    devices: tuple[AuditDeviceSettings, ...] = ()
+    allowed_destinations: tuple[str, ...] | None = None
+    allow_api_creation: bool = True
+
+
 WORKERS_MAX = 64
 
 
@@ -293,6 +313,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     disk_reserve: str | int = "auto"  # a size, or auto; see server/disk.py
     snapshots: SnapshotSettings | None = None
     log: LogConfig = LogConfig()
+    audit: AuditSettings = AuditSettings()
     chaos: ChaosSettings = ChaosSettings()
     leases: LeaseSettings = LeaseSettings()
     max_lease_ttl: str | int | float = "768h"  # the default for mounts; the leader's value applies

@@ -71,6 +71,7 @@ from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import identity, plugins
 from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
+from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import (
@@ -136,6 +137,7 @@ class Node:
         self._runtime = runtime = replace(runtime or Runtime(), on_fatal=self._on_fatal)
         self._config = config
         self._config_file = config_file
+        self._own_paths = own_paths(config, config_file)
         self._data_dir = Path(config.data_dir)
         memory = self._data_dir / "refused-hsm-pin.json"
         self._hsm = None if config.hsm is None else Hsm(config.hsm, memory=memory)
@@ -180,7 +182,7 @@ class Node:
         """Create the metrics, load the certificates and set up the peer network."""
         config, runtime = self._config, self._runtime
         self._metrics = Metrics(version=holdfast.__version__)
-        self._workers = Supervisor(config, runtime)
+        self._workers = Supervisor(config, runtime, self._own_paths)
         self._metrics.add_workers(self._workers.collect_metrics, self._workers.metrics.merge)
         self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime, usage=self._workers.usage)
         self._certificates = Certificates(config, runtime=runtime)
@@ -247,6 +249,7 @@ class Node:
             metrics=self._metrics,
             runtime=runtime,
             calls=self._network,
+            settings=device_settings(config.audit, config.node_id, self._own_paths),
         )
         self._disk = DiskWatch(
             self._folder,

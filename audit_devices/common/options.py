@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from pathlib import Path
 
 from holdfast.common.durations import parse_seconds
 from holdfast.common.tls import client_context
@@ -42,6 +43,8 @@ def host_and_port(address: str, field: str) -> tuple[str, int]:
 def tls_context(ca_file: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the CAs in a file, or else the system's. Raises FailedPrecondition."""
     try:
+        if ca_file and not Path(ca_file).is_file():  # reading a pipe or a device could block the node
+            raise FileNotFoundError
         context = client_context(cafile=ca_file or None)
     except (OSError, ssl.SSLError):
         raise FailedPrecondition("ca_file cannot be read on this node, or contains no certificate") from None

@@ -3,6 +3,9 @@
 Every request reads the device table in its own transaction, so it is recorded by the devices that it saw, and a write
 conflicts with enabling a device concurrently. A device that cannot be opened on this node stays in the table and
 rejects entries, so requests fail instead of going unrecorded, unless another device records them.
+
+Devices that node.yaml declares are not in the table. Each node adds its own, so that neither the API nor a restore can
+remove them, and they record the first request after an unseal.
 """
 
 from __future__ import annotations
@@ -13,14 +16,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import asynccontextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 import structlog
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.broker import AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
-from holdfast.core.audit.hashing import AUDIT_PREFIX, split_key
+from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
 from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, WritesFiles, chain_mac
@@ -35,6 +38,11 @@ TEST_S = 5.0
 """The timeout for a device's test entry, in seconds."""
 
 _CHAIN_PURPOSE = b"holdfast/audit/chain/1"
+
+_NO_API_CREATION = (
+    "the node's configuration forbids enabling audit devices through the API (audit.allow_api_creation): declare the"
+    " device in the configuration of every node"
+)
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -164,6 +172,18 @@ class _Enabled:
                 self._main.end_chain(self._worker_chain.id, self._worker_chain.seq)
 
 
+class DeclaredDevice(NamedTuple):
+    """A device from node.yaml, and the device type that opens it."""
+
+    device: Device
+    kind: AuditDeviceType
+
+
+def enabled_devices(record: bytes | None, declared: Mapping[str, DeclaredDevice]) -> dict[str, Device]:
+    """Return a node's devices by path, given the table's record. Raises Corruption."""
+    return decode(record) | {path: entry.device for path, entry in declared.items()}
+
+
 class PeerTester(Protocol):
     """Tests a device on the other nodes of the cluster."""
 
@@ -175,7 +195,9 @@ class PeerTester(Protocol):
 class AuditDevices:
     """Keeps this node's open devices in sync with the device table.
 
-    types: the available device types.
+    types: the device types for the table's devices.
+    declared: this node's devices by path. Each replaces a device of the table that has the same path.
+    allow_api_creation: whether this node agrees to new devices in the table.
     on_failure, on_outage: passed to AuditBroker.
     elsewhere: tests a device on the other nodes before it is enabled; None for a single node.
     main: the main process's audit devices; None unless this is a worker process.
@@ -191,7 +213,11 @@ class AuditDevices:
         on_outage: Callable[[], None] | None = None,
         elsewhere: PeerTester | None = None,
         main: MainAudit | None = None,
+        declared: Mapping[str, DeclaredDevice] | None = None,
+        allow_api_creation: bool = True,
     ) -> None:
+        self.declared = declared or {}
+        self._allow_api_creation = allow_api_creation
         self._main = main
         self.types = types
         self._elsewhere = elsewhere
@@ -200,6 +226,7 @@ class AuditDevices:
         self._on_failure = on_failure
         self._on_outage = on_outage
         self._record: bytes | None = None
+        self._key: bytes | None = None
         self._enabled: dict[str, _Enabled] = {}
         self._broker = AuditBroker(())
         self._closing: set[asyncio.Task[None]] = set()
@@ -209,26 +236,32 @@ class AuditDevices:
         damaged.
         """
         record = await txn.parsed(TABLE_PATH, _identity)
-        if record != self._record:
-            mac = chain_mac(chain_key(await txn.view(AUDIT_PREFIX).get("key")))
+        # Declared devices outlast the audit key, which a DR secondary deletes and then copies from its primary.
+        key = await txn.parsed(KEY_PATH, _optional_chain_key) if self.declared else None
+        if record != self._record or key != self._key:
+            has_data = key is not None or record is not None
+            devices = enabled_devices(record, self.declared) if has_data else {}
+            mac = chain_mac(chain_key(await txn.get(KEY_PATH)) if has_data else b"")
             # A request that read an outdated table is re-evaluated, and must not restore the old devices.
             if await txn.unchanged():
-                self._adopt(record, mac)
+                self._adopt(devices, mac, reopen=key != self._key)
+                self._record, self._key = record, key
         return self._broker
 
-    def _adopt(self, record: bytes | None, mac: Callable[[bytes], str]) -> None:
-        devices = decode(record)
-        before = self._enabled
-        unchanged = {path: enabled for path, enabled in before.items() if enabled.device == devices.get(path)}
+    def _kind(self, path: str, device: Device) -> AuditDeviceType | None:
+        return self.declared[path].kind if path in self.declared else self.types.get(device.type)
+
+    def _adopt(self, devices: Mapping[str, Device], mac: Callable[[bytes], str], *, reopen: bool) -> None:
+        before, kept = self._enabled, {} if reopen else devices
+        unchanged = {path: enabled for path, enabled in before.items() if enabled.device == kept.get(path)}
         self._close_later(self._broker, [enabled for path, enabled in before.items() if path not in unchanged])
         self._enabled = {
             path: unchanged.get(path)
             or _Enabled(
-                path, device, self.types.get(device.type), mac, self._node_id, self._runtime, self._closing, self._main
+                path, device, self._kind(path, device), mac, self._node_id, self._runtime, self._closing, self._main
             )
             for path, device in devices.items()
         }
-        self._record = record
         self._broker = AuditBroker(
             tuple(self._enabled.values()), on_failure=self._on_failure, on_outage=self._on_outage
         )
@@ -266,6 +299,8 @@ class AuditDevices:
 
         Raises FailedPrecondition if a node cannot use the device, because that node would reject every request.
         """
+        if not self._allow_api_creation:
+            raise FailedPrecondition(_NO_API_CREATION)
         async with self._test_device(path, device, mac) as problem:
             # Keep the device open here while the others test it, to detect a file that several nodes share.
             failed, unresponsive = ({}, ()) if self._elsewhere is None else await self._elsewhere(path, device)
@@ -282,6 +317,8 @@ class AuditDevices:
 
         txn: shows the enabled devices. Disabled ones are closed first, because they may use the same file.
         """
+        if not self._allow_api_creation:
+            return _NO_API_CREATION
         await self.current(txn)
         mac = chain_mac(chain_key(await txn.view(AUDIT_PREFIX).get("key")))
         async with self._test_device(path, device, mac) as problem:
@@ -310,6 +347,7 @@ class AuditDevices:
         """Record that the node was sealed, close the devices and drop their decrypted settings. Does not block."""
         broker, devices = self._broker, list(self._enabled.values())
         self._record, self._enabled, self._broker = None, {}, AuditBroker(())
+        self._key = None
         if devices:
             self._close_later(broker, devices, self._event("sealed", {"reason": reason}))
 
@@ -357,6 +395,10 @@ async def _or_audit_failed(recording: Awaitable[None]) -> None:
 
 def _identity(record: bytes | None) -> bytes | None:
     return record
+
+
+def _optional_chain_key(audit_key: bytes | None) -> bytes | None:
+    return None if audit_key is None else chain_key(audit_key)
 
 
 def chain_key(audit_key: bytes | None) -> bytes:

@@ -8,7 +8,7 @@ from typing import Any
 from uuid import UUID
 
 from holdfast.core.audit import table
-from holdfast.core.audit.devices import AuditDevices, chain_key
+from holdfast.core.audit.devices import AuditDevices, chain_key, enabled_devices
 from holdfast.core.audit.hashing import AUDIT_PREFIX, SALT_BYTES_MAX, Hasher, split_key
 from holdfast.core.audit.table import Device
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -17,7 +17,7 @@ from holdfast.core.plugin.audit_device import chain_mac
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.forms import Objects, Options
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
 
 VERIFY_MAX = 1000
 """The maximum number of lines in one verify request."""
@@ -33,13 +33,16 @@ _ENABLE: Mapping[str, Field] = {
 def audit_mounts(devices: AuditDevices) -> Sequence[SystemMount]:
     """Return the audit system mounts. All use `local/audit`, which holds the audit key and the device table."""
     engine = AuditEngine(devices)
+    hash_path = engine.hash_path()
     return [
         SystemMount("sys/audit/", engine, AUDIT_PREFIX),
         SystemMount(
             "sys/import/audit/", Paths("import-audit", "Imports audit devices.", engine.import_paths()), AUDIT_PREFIX
         ),
         SystemMount(
-            "sys/audit-hash/", Paths("audit-hash", _HASH.help, (_HASH,), sole_routes=("{device}",)), AUDIT_PREFIX
+            "sys/audit-hash/",
+            Paths("audit-hash", hash_path.help, (hash_path,), sole_routes=("{device}",)),
+            AUDIT_PREFIX,
         ),
         SystemMount(
             "sys/audit-verify/", Paths("audit-verify", _VERIFY.help, (_VERIFY,), sole_routes=("",)), AUDIT_PREFIX
@@ -91,22 +94,47 @@ class AuditEngine:
                 imports=True,
             ),
             "salt": OperationSpec(_import_salt, "Hash audited values with Vault's salt.", salt, imports=True),
-            "check": OperationSpec(_check_enabled, "Fail unless an audit device is enabled.", imports=True),
+            "check": OperationSpec(self._check_enabled, "Fail unless an audit device is enabled.", imports=True),
         }
         return [PathSpec(pattern, {Operation.UPDATE: spec}) for pattern, spec in operations.items()]
 
+    def hash_path(self) -> PathSpec:
+        """Return the path below `sys/audit-hash/`."""
+        fields = {"input": Text("Value to hash.", required=True, secret=True, bytes_max=1024 * 1024)}
+        return PathSpec(
+            "{device}",
+            {Operation.UPDATE: OperationSpec(self._hash, "Compute the audit hash of a value.", fields)},
+            "Computes the HMAC that represents a value in the audit log.",
+            captures=_DEVICE,
+            sudo=True,
+        )
+
+    async def _enabled(self, view: StorageView) -> Mapping[str, Device]:
+        return enabled_devices(await view.get(table.TABLE_NAME), self._devices.declared)
+
     async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
-        if f"{ctx.fields['device']}/" in table.decode(await view.get(table.TABLE_NAME)):
+        if f"{ctx.fields['device']}/" in await self._enabled(view):
             return Response()  # the import is resumed, or the operator has enabled a replacement
         return await self._enable(ctx, view)
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        devices = table.decode(await view.get(table.TABLE_NAME))
-        return Response(data={path: _to_response(path, device) for path, device in sorted(devices.items())})
+        devices, declared = await self._enabled(view), self._devices.declared
+        return Response(
+            data={path: _to_response(path, devices[path], is_declared=path in declared) for path in sorted(devices)}
+        )
 
     async def _enable(self, ctx: HandlerContext, view: StorageView) -> Response:
         path = ctx.fields["device"] + "/"
-        device = self._device_from_request(ctx)
+        device = table.new_device(
+            self._devices.types,
+            type_name=ctx.data["type"] or ctx.fields["device"],
+            options=ctx.data["options"] or {},
+            description=ctx.data["description"],
+            uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
+            created=rfc3339(ctx.now),
+        )
+        if path in self._devices.declared:
+            raise AlreadyExists("the node's configuration declares an audit device at this path: choose another path")
         devices = table.decode(await view.get(table.TABLE_NAME))
         if path in devices:
             raise AlreadyExists(
@@ -125,60 +153,36 @@ class AuditEngine:
             )
         )
 
-    def _device_from_request(self, ctx: HandlerContext) -> Device:
-        kind = ctx.data["type"] or ctx.fields["device"]
-        if kind not in self._devices.types:
-            available = ", ".join(sorted(self._devices.types))
-            raise InvalidArgument(f"no such type of audit device; the available types are: {available}", field="type")
-        options: dict[str, str] = ctx.data["options"] or {}
-        accepted = self._devices.types[kind].options
-        if "path" in options and "file_path" in accepted:  # Vault's older name for the option
-            options = dict(options)
-            options.setdefault("file_path", options.pop("path"))
-        if not options.keys() <= accepted.keys() | table.FIXED_OPTIONS.keys():
-            raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
-        for name, value in table.FIXED_OPTIONS.items():
-            if options.get(name, value).lower() != value:
-                raise InvalidArgument(
-                    f"{name} is always {value or 'empty'} in Holdfast: omit this option", field="options"
-                )
-        device = Device(
-            type=kind,
-            uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
-            created=rfc3339(ctx.now),
-            options=options,
-            description=ctx.data["description"],
-        )
-        self._devices.types[kind].check(device.settings)
-        return device
-
     async def _disable(self, ctx: HandlerContext, view: StorageView) -> Response:
         devices = table.decode(await view.get(table.TABLE_NAME))
-        if devices.pop(ctx.fields["device"] + "/", None) is None:
+        path = ctx.fields["device"] + "/"
+        declared = "the node's configuration declares an audit device at this path"
+        remedy = "remove it there and restart the node"
+        if devices.pop(path, None) is None:
+            if path in self._devices.declared:
+                raise FailedPrecondition(f"{declared}, which the API cannot disable: {remedy}")
             raise NotFound("no audit device is enabled at this path: see sys/audit")
         view.put(table.TABLE_NAME, table.encode(devices))
+        return Response(warnings=(f"{declared}, which stays enabled",) if path in self._devices.declared else ())
+
+    async def _check_enabled(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+        if not await self._enabled(view):
+            raise FailedPrecondition(
+                "Vault audits every request, and this cluster has no audit device: enable one with `holdfast audit"
+                " enable`, then run the import again"
+            )
         return Response()
+
+    async def _hash(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Return the HMAC that represents a value in a device's log."""
+        if ctx.fields["device"] + "/" not in await self._enabled(view):
+            raise NotFound("no audit device is enabled at this path: see sys/audit")
+        return Response(data={"hash": Hasher.load(await view.get("key")).hash(ctx.data["input"])})
 
 
 async def _import_salt(ctx: HandlerContext, view: StorageView) -> Response:
     view.put("key", split_key(await view.get("key"))[0] + ctx.data["salt"].encode())
     return Response()
-
-
-async def _check_enabled(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    if not table.decode(await view.get(table.TABLE_NAME)):
-        raise FailedPrecondition(
-            "Vault audits every request, and this cluster has no audit device: enable one with `holdfast audit"
-            " enable`, then run the import again"
-        )
-    return Response()
-
-
-async def hash_value(ctx: HandlerContext, view: StorageView) -> Response:
-    """Return the HMAC that represents a value in a device's log."""
-    if ctx.fields["device"] + "/" not in table.decode(await view.get(table.TABLE_NAME)):
-        raise NotFound("no audit device is enabled at this path: see sys/audit")
-    return Response(data={"hash": Hasher.load(await view.get("key")).hash(ctx.data["input"])})
 
 
 async def verify_lines(ctx: HandlerContext, view: StorageView) -> Response:
@@ -194,34 +198,20 @@ async def verify_lines(ctx: HandlerContext, view: StorageView) -> Response:
     )
 
 
-def _to_response(path: str, device: Device) -> Mapping[str, Any]:
+def _to_response(path: str, device: Device, *, is_declared: bool) -> Mapping[str, Any]:
     return {
         "type": device.type,
         "path": path,
         "description": device.description,
         "options": device.options,
         "local": True,
-        "created_time": device.created,
+        **({"declared": True} if is_declared else {"created_time": device.created}),
     }
 
 
 _DEVICE = {"device": "Path of the audit device, without the trailing slash."}
 
 _HEX = "64 hexadecimal digits"
-
-_HASH = PathSpec(
-    "{device}",
-    {
-        Operation.UPDATE: OperationSpec(
-            hash_value,
-            "Compute the audit hash of a value.",
-            {"input": Text("Value to hash.", required=True, secret=True, bytes_max=1024 * 1024)},
-        )
-    },
-    "Computes the HMAC that represents a value in the audit log.",
-    captures=_DEVICE,
-    sudo=True,
-)
 
 _LINES = Objects(
     "Audit log lines to verify.",

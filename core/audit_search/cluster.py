@@ -9,7 +9,6 @@ from typing import Any, Protocol
 
 import msgspec
 
-from holdfast.core.audit import table
 from holdfast.core.audit.table import Device
 from holdfast.core.audit_search.messages import OUTCOMES, Gap, GapReason, Group, Query, Result
 from holdfast.core.audit_search.node import NodeSearch
@@ -52,7 +51,8 @@ class ClusterSearch:
     ) -> Result:
         """Return the entries and counts of a namespace. The result has one list of groups for each grouping.
 
-        device: the path of the device to search; by default, the oldest one that writes files.
+        device: the path of the device to search; by default, the oldest one that writes files. Declared
+            devices, whose age is unknown, come last.
         node: the only node to search; by default, all members.
         Raises NotFound for an unknown device or node, and Overloaded if this node runs too many searches.
         """
@@ -60,7 +60,7 @@ class ClusterSearch:
         if node and node not in node_ids:
             raise NotFound("no member of the cluster has this node ID: see `holdfast operator raft list-peers`")
         query = await _restrict(txn, scope, query)
-        chosen = self._choose_device(table.decode(await txn.get(table.TABLE_PATH)), device)
+        chosen = self._choose_device(await self._local.devices(txn), device)
         if chosen is None:
             gap = Gap(start=query.start, end=query.end, reason=GapReason.NO_FILE_DEVICE, message=_NO_DEVICE)
             return Result(groups=[[] for _ in query.groupings], gaps=[gap])
@@ -80,7 +80,7 @@ class ClusterSearch:
     def _choose_device(self, devices: Mapping[str, Device], path: str) -> Device | None:
         searchable = {path: device for path, device in devices.items() if self._local.log_file(device) is not None}
         if not path:
-            return min(searchable.values(), key=lambda device: device.created, default=None)
+            return min(searchable.values(), key=lambda device: (not device.created, device.created), default=None)
         if (device := searchable.get(path.strip("/") + "/")) is None:
             raise NotFound("no audit device that writes a file is enabled at this path: see `holdfast audit list`")
         return device

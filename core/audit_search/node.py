@@ -14,6 +14,7 @@ from time import monotonic
 import msgspec
 
 from holdfast.core.audit import table
+from holdfast.core.audit.devices import DeclaredDevice, enabled_devices
 from holdfast.core.audit.table import Device
 from holdfast.core.audit_search.messages import Gap, GapReason, Query, Result, ScanJob, format_time, shift
 from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
@@ -58,7 +59,7 @@ async def scan_in_process(job: ScanJob) -> Result:
 class NodeSearch:
     """Searches the log files of this node's audit devices.
 
-    types: the available device types. transaction: begins a transaction on the local state, or raises Sealed.
+    types, declared: as for AuditDevices. transaction: begins a transaction on the local state, or raises Sealed.
     """
 
     def __init__(
@@ -67,14 +68,20 @@ class NodeSearch:
         types: Mapping[str, AuditDeviceType],
         transaction: Callable[[], Transaction],
         scan: Scan = scan_in_process,
+        declared: Mapping[str, DeclaredDevice] | None = None,
     ) -> None:
         self.node_id = node_id
         self._types = types
+        self._declared = declared or {}
         self._transaction = transaction
         self._scan = scan
         self._scanners = asyncio.Semaphore(SCANS_MAX)
         self._searches = 0
         self._failures: deque[tuple[str, Gap]] = deque(maxlen=_FAILURES_MAX)
+
+    async def devices(self, txn: Transaction) -> Mapping[str, Device]:
+        """Return this node's audit devices by path."""
+        return enabled_devices(await txn.get(table.TABLE_PATH), self._declared)
 
     def log_file(self, device: Device) -> Path | None:
         """Return the file that a device writes on this node, or None if the device cannot be searched."""
@@ -97,10 +104,12 @@ class NodeSearch:
 
         Raises Sealed, Overloaded, Unavailable, and NotFound if this node does not know the device.
         """
-        devices = table.decode(await self._transaction().get(table.TABLE_PATH))
+        devices = await self.devices(self._transaction())
         path = next((path for path, device in devices.items() if device.uuid == device_uuid), None)
         if path is None or (file := self.log_file(devices[path])) is None:
-            raise NotFound("the audit device is not enabled on this node: retry when the node has caught up")
+            raise NotFound(
+                "the audit device is not enabled on this node: declare it, or retry when the node has caught up"
+            )
         if self._searches >= SCANS_MAX + WAITING_MAX:
             raise Overloaded("too many audit searches are in progress on this node: retry shortly", retry_after_ms=1000)
         self._searches += 1

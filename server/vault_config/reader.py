@@ -87,11 +87,18 @@ class Block:
         self, reader: Reader, name: str, label: str, position: tuple[Path, int], items: list[tuple[Source, Item]]
     ) -> None:
         self.reader, self.name, self.label = reader, name, label
+        self.title = ""
+        """The second label, as in `audit "TYPE" "TITLE"`."""
         self._position = position
         self._items: dict[str, list[tuple[Source, Item]]] = {}
         self._read: set[str] = set()
         for source, item in items:
             self._items.setdefault(item.key.lower(), []).append((source, item))
+
+    @property
+    def keys(self) -> list[str]:
+        """The names of the block's settings."""
+        return list(self._items)
 
     def note(self, severity: Severity, key: str, text: str) -> None:
         """Record a note about a setting, or about the whole block if `key` is empty."""
@@ -185,21 +192,25 @@ class Block:
         candidates = (self.reader.folder / name, Path(name).absolute())
         return name and str(next((path for path in candidates if _exists(path)), candidates[0]))
 
-    def blocks(self, key: str, *, labelled: bool = False, name: str = "") -> list[Block]:
-        """Return the nested blocks with this key. name: what notes call them, if that is not the key."""
+    def blocks(self, key: str, *, labelled: bool = False, named: bool = False, name: str = "") -> list[Block]:
+        """Return the nested blocks with this key.
+
+        labelled, named: whether each has a type, and a second label. name: what notes call them, if not the key.
+        """
         self._read.add(key)
         blocks = []
         for source, item in self._items.get(key, []):
             try:
-                bodies = list(_bodies(item, labelled=labelled))
+                bodies = list(_bodies(item, labelled + named))
             except TypeError:
-                self.reject(
-                    key, f'must be a block, written as {key} "TYPE" {{ ... }}' if labelled else "must be a block"
-                )
+                form = f'{key} "TYPE" "PATH"' if named else f'{key} "TYPE"'
+                self.reject(key, f"must be a block, written as {form} {{ ... }}" if labelled else "must be a block")
                 continue
-            for label, start, body in bodies:
+            for labels, start, body in bodies:
                 items = [(source, inner) for inner in body.items]
-                blocks.append(Block(self.reader, name or key, label.lower(), _position(source, start), items))
+                block = Block(self.reader, name or key, "".join(labels[:1]).lower(), _position(source, start), items)
+                block.title = "".join(labels[1:2])
+                blocks.append(block)
         return blocks
 
     def finish(self) -> None:
@@ -230,16 +241,21 @@ def _position(source: Source, item: Item) -> tuple[Path, int]:
     return source.file, source.lines.line_and_column(item.at)[0]
 
 
-def _bodies(item: Item, *, labelled: bool) -> Iterator[tuple[str, Item, Body]]:
-    """Yield the label, start and body of each block, in HCL form or nested by label as in JSON. Raises TypeError."""
+def _bodies(item: Item, count: int) -> Iterator[tuple[tuple[str, ...], Item, Body]]:
+    """Yield the labels, start and body of each block with `count` labels, in HCL form or nested by label as in JSON.
+
+    Raises TypeError.
+    """
+    missing = count - len(item.labels)
     for value in item.value.value if isinstance(item.value.value, list) else [item.value]:
         if not isinstance(value.value, Body):
             raise TypeError
-        if item.labels or not labelled:
-            yield "".join(item.labels[:1]), item, value.value
+        if missing <= 0:
+            yield item.labels, item, value.value
             continue
         for child in value.value.items:
-            yield from ((child.key, child, body) for _, _, body in _bodies(child, labelled=False))
+            for labels, _, body in _bodies(child, missing - 1):
+                yield (*item.labels, child.key, *labels), child, body
 
 
 def _plain(value: Value) -> Any:

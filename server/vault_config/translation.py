@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
 from holdfast.server.config import GRACE_ELECTION_TIMEOUTS, LOG_ALIASES, LONGEST_TTL_S_MAX, SealSettings, format_address
+from holdfast.server.vault_config.audit import read_audit
 from holdfast.server.vault_config.listeners import Network, read_network
 from holdfast.server.vault_config.reader import Block, Note, Reader, Severity
 from holdfast.server.vault_config.seals import read_seals
@@ -95,6 +96,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         **{key: _read_ttl(top, key) for key in ("default_lease_ttl", "max_lease_ttl")},
         "memory_lock": None if disable_mlock is None else "off" if disable_mlock else "on",
         "log": _read_log(top),
+        "audit": read_audit(top),
         "telemetry": _read_telemetry(top),
         "insecure_settings": top.text("insecure_settings"),
     }

@@ -41,7 +41,6 @@ IGNORED: Mapping[str, str] = {
 REJECTED: Mapping[str, str] = {
     "user_lockout": "set user_lockout_config on each auth method with `holdfast auth tune`, and remove the block",
     "entropy": "random bytes come only from the operating system; remove the block",
-    "audit": "enable the device with `holdfast audit enable`, and remove the block",
     "initialize": "initialize the cluster with `holdfast operator init`, and remove the block",
     "listener.chroot_namespace": "a listener cannot be confined to a namespace; use policies or network rules",
     "listener.x_forwarded_for_client_cert_*": "client certificates are taken only from the TLS handshake",

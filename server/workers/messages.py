@@ -13,6 +13,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True):
     config: without the seal, HSM and snapshot settings, which contain credentials.
     sockets: the inherited descriptors of each listener, by the field name of its address.
     usage: the inherited descriptor of the shared memory that counts requests in flight.
+    own_paths: the node's files and directories, which audit devices must not use.
     """
 
     number: int
@@ -20,6 +21,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True):
     has_hsm: bool
     sockets: dict[str, list[int]]
     usage: int
+    own_paths: tuple[str, ...]
 
 
 class NodeHints(msgspec.Struct, frozen=True, kw_only=True):

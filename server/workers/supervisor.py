@@ -57,8 +57,9 @@ log = structlog.stdlib.get_logger(__name__)
 class Supervisor:
     """The workers of one node. With `workers: 0` it does nothing. Call `attach` before `start`."""
 
-    def __init__(self, config: NodeConfig, runtime: Runtime) -> None:
+    def __init__(self, config: NodeConfig, runtime: Runtime, own_paths: tuple[str, ...] = ()) -> None:
         self._config = config
+        self._own_paths = own_paths
         self._runtime = runtime
         self.metrics = WorkerMetrics()
         self.usage = Usage.private()
@@ -220,7 +221,14 @@ class Supervisor:
         config = msgspec.structs.replace(self._config, seal=SealSettings(), hsm=None, snapshots=None)
         has_hsm = self._config.hsm is not None
         return msgspec.msgpack.encode(
-            Assignment(number=worker.number, config=config, has_hsm=has_hsm, sockets=sockets, usage=self._usage_file)
+            Assignment(
+                number=worker.number,
+                config=config,
+                has_hsm=has_hsm,
+                sockets=sockets,
+                usage=self._usage_file,
+                own_paths=self._own_paths,
+            )
         )
 
     def _connect(self, worker: WorkerProcess) -> None:

@@ -34,6 +34,7 @@ from holdfast.gateways.ui.gateway import UiGateway
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import kv_pb2, logical_pb2
+from holdfast.server.audit_settings import device_settings
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ConfigError, cache_bytes, core_settings
 from holdfast.server.exits import EXIT_ERROR
@@ -103,6 +104,7 @@ class Worker:
             engines=worker_engines(hsm=assignment.has_hsm),
             metrics=self._metrics,
             runtime=runtime,
+            audit=device_settings(config.audit, config.node_id, assignment.own_paths),
             on_audit_outage=self._report_audit_outage,
             **core_settings(config),
         )

@@ -20,7 +20,7 @@ from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer
 from holdfast.proto.errors import HoldfastError, Sealed
-from holdfast.server.audit import DEVICE_TYPES
+from holdfast.server.audit_settings import DeviceSettings
 from holdfast.server.config import CoreSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
@@ -43,6 +43,7 @@ class WorkerCore:
         engines: Mapping[str, Engine],
         metrics: Metrics,
         runtime: Runtime,
+        audit: DeviceSettings,
         on_audit_outage: Callable[[], None],
         **settings: Unpack[CoreSettings],
     ) -> None:
@@ -52,7 +53,7 @@ class WorkerCore:
         self._consensus = cast("Consensus", proxy)  # any other method would raise AttributeError
         self._tasks: set[asyncio.Task[None]] = set()
         self._audit = AuditDevices(
-            {device_type.type: device_type for device_type in (make() for make in DEVICE_TYPES)},
+            **audit,
             node_id=node_id,
             runtime=runtime,
             on_failure=metrics.audit_failure,

@@ -138,5 +138,11 @@ aws.keys: The transit mount whose keys `KmsKeyId` names.
 aws.region: The region in ARNs; the same on all nodes.
 aws.account: The account ID in ARNs, as a quoted string of 12 digits; the same on all nodes.
 aws.replicas_only: Whether a secondary serves AWS clients only the secrets that are [replicated to its region](aws-secrets-manager.md#regions).
+audit.devices[].type: "The type of a [declared audit device](../operations/audit.md#declare-devices-in-nodeyaml): `file`, `syslog`, `socket` or `http`."
+audit.devices[].path: The device's path. Defaults to its type.
+audit.devices[].description: A description of the device.
+audit.devices[].options: The device's options, as for `holdfast audit enable`.
+audit.allowed_destinations: The directories, files, Unix sockets, `host:port` patterns and `stdout` that devices enabled through the API [may use](../operations/audit.md#restrict-destinations). If omitted, all but the node's own files.
+audit.allow_api_creation: Whether audit devices can be enabled through the API. Existing devices are not affected.
 outbound_proxy.url: The [HTTP proxy](../operations/configure.md#outbound-proxy) for requests to external services, as `http://HOST:PORT`.
 outbound_proxy.no_proxy: Domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.

@@ -15,7 +15,8 @@ from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Request, Response
-from holdfast.server.audit import DEVICE_TYPES
+from holdfast.server.audit_settings import device_settings
+from holdfast.server.config import AuditSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
 from holdfast.server.workers.routes import worker_engines
@@ -42,9 +43,10 @@ class RigWorker:
 class WorkerRig:
     """A node with two workers. handed_over: the requests that its main process has served for them."""
 
-    def __init__(self, **settings: Any) -> None:
+    def __init__(self, audit: AuditSettings | None = None, protected: tuple[str, ...] = (), **settings: Any) -> None:
         runtime = Runtime()
-        self.audit = AuditDevices({make().type: make() for make in DEVICE_TYPES}, node_id="node", runtime=runtime)
+        self._device_settings = device_settings(audit or AuditSettings(), "node", protected)
+        self.audit = AuditDevices(**self._device_settings, node_id="node", runtime=runtime)
         self._limiter = RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))
         self.node = CoreNode(audit=self.audit, system=audit_mounts(self.audit), rate_limiter=self._limiter, **settings)
         self.handed_over: list[Request] = []
@@ -65,6 +67,7 @@ class WorkerRig:
             engines=worker_engines(hsm=False),
             metrics=Metrics(version="0"),
             runtime=node.runtime,
+            audit=self._device_settings,
             on_audit_outage=lambda: None,
         )
         worker.core.main.accepts_batches = True

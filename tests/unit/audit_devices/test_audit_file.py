@@ -201,7 +201,7 @@ async def test_two_devices_never_share_a_file(tmp_path: Path) -> None:
     [
         lambda path: path.mkdir(),
         lambda path: path.symlink_to("/dev/null"),
-        lambda path: os.mkfifo(path),
+        lambda path: os.mkfifo(path),  # without a reader
     ],
 )
 async def test_what_is_not_a_regular_file_is_refused(tmp_path: Path, make: Callable[[Path], None]) -> None:

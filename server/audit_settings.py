@@ -1,0 +1,129 @@
+"""Turns the `audit` section of node.yaml into the device types and the declared devices of a process."""
+
+from __future__ import annotations
+
+import os
+import re
+import sysconfig
+import uuid
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any, TypedDict
+
+import msgspec
+
+from holdfast.audit_devices.common.destinations import STDOUT, Destinations
+from holdfast.audit_devices.file import FileDevice
+from holdfast.audit_devices.http import HttpDevice
+from holdfast.audit_devices.socket import SocketDevice
+from holdfast.audit_devices.syslog import SyslogDevice
+from holdfast.core.audit import table
+from holdfast.core.audit.devices import DeclaredDevice
+from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
+from holdfast.proto.errors import HoldfastError, InvalidArgument
+from holdfast.server.config import AuditDeviceSettings, AuditSettings, ConfigError, NodeConfig, client_listeners
+
+DEVICE_TYPES: tuple[Callable[[Destinations], AuditDeviceType], ...] = (
+    FileDevice,
+    SyslogDevice,
+    SocketDevice,
+    HttpDevice,
+)
+"""The supported audit device types. Register a new type here."""
+
+_ADDRESS_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.*-]+):([1-9][0-9]{0,4}|\*)")
+_DEVICE_PATH = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}/?")
+
+
+class DeviceSettings(TypedDict):
+    """The arguments of `AuditDevices` that come from node.yaml, which the main process and the workers must share."""
+
+    types: Mapping[str, AuditDeviceType]
+    declared: Mapping[str, DeclaredDevice]
+    allow_api_creation: bool
+
+
+def device_settings(settings: AuditSettings, node_id: str, protected: tuple[str, ...]) -> DeviceSettings:
+    """Return the device types and the declared devices. protected: from `own_paths`. Raises InvalidArgument."""
+    allowed = settings.allowed_destinations
+    if allowed is not None:
+        allowed = tuple(entry.replace("{node_id}", node_id) for entry in allowed)
+    return DeviceSettings(
+        types=_device_types(Destinations(protected, allowed)),
+        declared={_path(entry): _declare(entry, protected) for entry in settings.devices},
+        allow_api_creation=settings.allow_api_creation,
+    )
+
+
+def own_paths(config: NodeConfig, config_file: Path | None) -> tuple[str, ...]:
+    """Return the files and directories of a node: its data, its configuration, all that it names, and the program."""
+    paths = [config.data_dir, *_named_files(msgspec.structs.replace(config, audit=AuditSettings()))]
+    paths += [listener.socket_path for listener in client_listeners(config).values() if listener.socket_path]
+    if config_file is not None:
+        paths.append(str(config_file))
+    if config.snapshots is not None and config.snapshots.bucket is None:
+        paths.append(config.snapshots.target)
+    paths += [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib", "scripts")]
+    paths.append(str(Path(__file__).parents[1]))
+    return tuple(dict.fromkeys(os.path.abspath(path) for path in paths))
+
+
+def check(config: NodeConfig, config_file: Path) -> None:
+    """Check the `audit` section without opening a device. Raises ConfigError, with one line for each problem."""
+    settings, protected = config.audit, own_paths(config, config_file)
+    problems = [
+        f'audit.allowed_destinations[{index}]: must be an absolute path, host:port or "{STDOUT}"'
+        for index, entry in enumerate(settings.allowed_destinations or ())
+        if entry != STDOUT and not entry.startswith("/") and not _ADDRESS_PATTERN.fullmatch(entry)
+    ]
+    if len(settings.devices) > table.DEVICES_MAX:
+        problems.append(f"audit.devices: at most {table.DEVICES_MAX} devices can be declared")
+    paths = [_path(entry) for entry in settings.devices]
+    for index, entry in enumerate(settings.devices):
+        try:
+            if not _DEVICE_PATH.fullmatch(paths[index]) or paths[index] in paths[:index]:
+                raise InvalidArgument("path must be unique, and consist of letters, digits, '_', '.' and '-'")
+            device, kind = _declare(entry, protected)
+            if isinstance(kind, WritesLogFile) and (file := kind.log_file(device.settings, node_id=config.node_id)):
+                Destinations(protected).check_path(file, "file_path")
+        except HoldfastError as error:
+            problems.append(f"audit.devices[{index}]: {error.message}")
+    if problems:
+        raise ConfigError("\n".join(f"{config_file}: {problem}" for problem in problems))
+
+
+def _device_types(destinations: Destinations) -> dict[str, AuditDeviceType]:
+    return {kind.type: kind for kind in (make(destinations) for make in DEVICE_TYPES)}
+
+
+def _path(entry: AuditDeviceSettings) -> str:
+    return (entry.path or entry.type).removesuffix("/") + "/"
+
+
+def _declare(entry: AuditDeviceSettings, protected: tuple[str, ...]) -> DeclaredDevice:
+    """Return a declared device. The operator chose its destination, so only the node's own files are excluded."""
+    types = _device_types(Destinations(protected, ("/", "*:*", STDOUT)))
+    given = {
+        name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in entry.options.items()
+    }
+    device = table.new_device(
+        types,
+        type_name=entry.type,
+        options=given,
+        description=entry.description,
+        uuid=str(uuid.uuid5(uuid.NAMESPACE_URL, f"holdfast:audit/{_path(entry)}")),  # equal on all nodes, for search
+        created="",
+    )
+    return DeclaredDevice(device, types[entry.type])
+
+
+def _named_files(value: Any, field: str = "") -> Iterator[str]:
+    """Yield the value of every setting that names a file, which by convention is `module` or ends in `_file`."""
+    if isinstance(value, msgspec.Struct):
+        for name in value.__struct_fields__:
+            yield from _named_files(getattr(value, name), name)
+    elif isinstance(value, dict | tuple):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _named_files(item, field)
+    elif isinstance(value, str) and value and (field.endswith("_file") or field == "module"):
+        yield value
