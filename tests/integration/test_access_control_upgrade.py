@@ -204,7 +204,7 @@ def test_what_0_2_0_stored_keeps_its_meaning_at_both_feature_levels(tmp_path: Pa
                 assert send("GET", path).ok, path
             assert send("POST", "auth/token/create/glob", {"policies": ["admin-all"]}).status_code == 403
             assert send("GET", "secret/data/app", token=reader).status_code == 403, "an unusable denial fails closed"
-            write("sys/feature-level")
+            write("sys/feature-level", level=2)
 
         (unindexed,) = (path for path in scenario.findings() if path.startswith("identity/"))
         write(unindexed)

@@ -5,18 +5,23 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
-from support.released import RELEASES, install
+from support.released import RELEASES, SUPPORTED_LEVELS, install
 from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.storage.feature_level import NEWEST_LEVEL
 
 pytestmark = pytest.mark.slow
 
 EXIT_FATAL = 70
-REFUSAL = "unknown format 2"
 REPLICATION = "sys/replication/dr"
+
+
+def rejection(release: str) -> str:
+    """What a release says about data at the newest level."""
+    return f"unknown format {NEWEST_LEVEL:d}" if SUPPORTED_LEVELS[release] == 1 else f"feature level {NEWEST_LEVEL:d}"
 
 
 @pytest.fixture
@@ -77,48 +82,50 @@ def test_a_release_opens_an_upgraded_folder_until_the_level_is_raised(
     old: Running, release: str, tmp_path: Path
 ) -> None:
     node = old.cluster.nodes[0]
-    assert "upgrade every node first" in Holdfast(old)("operator feature-level status", code=2)
+    if SUPPORTED_LEVELS[release] == 1:
+        assert "upgrade every node first" in Holdfast(old)("operator feature-level status", code=2)
     restart(old, node, None)
-    write(old, "secret/data/app", data={"written": "at level 1"})
+    write(old, "secret/data/app", data={"written": "before raising"})
     write(old, "sys/rotate")
-    assert read(old, "sys/feature-level")["level"] == 1
+    assert read(old, "sys/feature-level")["level"] == SUPPORTED_LEVELS[release]
     assert "holdfast operator feature-level raise" in Holdfast(old)("status")
     before = save_snapshot(old, tmp_path / "before.hfsnap")
 
     restart(old, node, release)
     with old.client() as client:
-        assert eventually(lambda: client.kv.get("app"), "the release serves").data == {"written": "at level 1"}
+        assert eventually(lambda: client.kv.get("app"), "the release serves").data == {"written": "before raising"}
 
     restart(old, node, None)
     assert "node-1" in Holdfast(old)("operator feature-level raise")
-    assert (read(old, "sys/feature-level")["level"], reminder(old)) == (2, "")
+    assert (read(old, "sys/feature-level")["level"], reminder(old)) == (NEWEST_LEVEL, "")
     with pytest.raises(errors.InvalidArgument, match="cannot be lowered"):
         write(old, "sys/feature-level", level=1)
     Holdfast(old)("operator raft snapshot restore -yes", str(before))
-    assert read(old, "sys/feature-level")["level"] == 2, "a restore that keeps the keys keeps the level"
+    assert read(old, "sys/feature-level")["level"] == NEWEST_LEVEL, "a restore that keeps the keys keeps the level"
 
     node.stop()
     install(node, release)
     node.start()
     assert node.wait(120) == EXIT_FATAL
-    assert REFUSAL in node.log_tail()
+    assert rejection(release) in node.log_tail()
     restart(old, node, None)
-    assert read(old, "secret/data/app")["data"] == {"written": "at level 1"}
+    assert read(old, "secret/data/app")["data"] == {"written": "before raising"}
 
 
 def test_a_release_refuses_the_snapshot_and_the_log_of_a_new_cluster(
     old: Running, current: Running, release: str, tmp_path: Path
 ) -> None:
-    assert (read(current, "sys/feature-level")["level"], reminder(current)) == (2, "")
+    assert (read(current, "sys/feature-level")["level"], reminder(current)) == (NEWEST_LEVEL, "")
     snapshot = save_snapshot(current, tmp_path / "new.hfsnap")
     with old.client() as client:
         client.kv.put("app", {"still": "here"})
-        assert "has format 2" in Holdfast(old)("operator raft snapshot restore -yes -force", str(snapshot), code=2)
+        rejected = Holdfast(old)("operator raft snapshot restore -yes -force", str(snapshot), code=2)
+        assert ("has format 2" if SUPPORTED_LEVELS[release] == 1 else rejection(release)) in rejected
         assert client.kv.get("app").data == {"still": "here"}
 
     restart(old, old.cluster.nodes[0], None)
     refused = Holdfast(old)("operator raft snapshot restore -yes -force", str(snapshot), code=2)
-    assert "needs feature level 2" in refused, "other members of an upgraded cluster may not support it"
+    assert f"needs feature level {NEWEST_LEVEL:d}" in refused, "other members of an upgraded cluster may not support it"
 
     joiner = LocalNode("node-2", current.cluster.directory / "node-2", *free_ports(3))
     current.cluster.add_node_files(joiner, founding=False)
@@ -129,14 +136,15 @@ def test_a_release_refuses_the_snapshot_and_the_log_of_a_new_cluster(
         addresses = {"cluster_address": joiner.cluster_address, "api_address": joiner.api_address}
         write(current, "sys/storage/raft/join", node_id="node-2", **addresses)
         assert joiner.wait(120) == EXIT_FATAL
-        assert REFUSAL in joiner.log_tail()
+        assert rejection(release) in joiner.log_tail()
     finally:
         joiner.stop()
     write(current, "secret/data/app", data={"the cluster": "still serves"})
 
 
-def test_the_level_is_raised_only_when_every_member_supports_it() -> None:
-    with released_cluster("0.2.0", 3) as running:
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+def test_the_level_is_raised_only_when_every_member_supports_it(release: str) -> None:
+    with released_cluster(release, 3) as running:
         first, second, third = running.cluster.nodes
         for node in (first, second):
             restart(running, node, None)
@@ -154,7 +162,8 @@ def test_the_level_is_raised_only_when_every_member_supports_it() -> None:
         eventually(lambda: blocked_by("node node-3 is unreachable"), "the stopped member blocks it")
         restart(running, third, None)
         raised = eventually(lambda: write(running, "sys/feature-level"), "the level is raised")
-        assert (raised["level"], [member["supported_level"] for member in raised["members"]]) == (2, [2, 2, 2])
+        assert raised["level"] == NEWEST_LEVEL
+        assert [member["supported_level"] for member in raised["members"]] == [NEWEST_LEVEL] * 3
 
 
 def follow(secondary: Running, primary: Running, name: str) -> None:
@@ -162,8 +171,10 @@ def follow(secondary: Running, primary: Running, name: str) -> None:
     write(secondary, f"{REPLICATION}/secondary/enable", token=token)
 
 
-def test_secondaries_block_raising_the_level_and_follow_it(current: Running) -> None:
-    with released_cluster("0.2.0") as london, released_cluster("0.2.0") as paris:
+@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+def test_secondaries_block_raising_the_level_and_follow_it(current: Running, release: str) -> None:
+    level = SUPPORTED_LEVELS[release]
+    with released_cluster(release) as london, released_cluster(release) as paris:
         write(london, f"{REPLICATION}/primary/enable")
         follow(paris, london, "paris")
         restart(london, london.cluster.nodes[0], None)
@@ -173,12 +184,12 @@ def test_secondaries_block_raising_the_level_and_follow_it(current: Running) -> 
         def supported() -> dict[str, int]:
             return {one["name"]: one["supported_level"] for one in read(london, "sys/feature-level")["secondaries"]}
 
-        eventually(lambda: supported() == {"paris": 1, "rome": 2}, "both secondaries report")
+        eventually(lambda: supported() == {"paris": level, "rome": NEWEST_LEVEL}, "both secondaries report")
         with pytest.raises(errors.FailedPrecondition, match="secondary paris needs an upgrade"):
             write(london, "sys/feature-level")
         restart(paris, paris.cluster.nodes[0], None)
         eventually(lambda: write(london, "sys/feature-level"), "the level is raised")
         eventually(lambda: reminder(paris) == reminder(current) == "", "the secondaries follow")
 
-        with released_cluster("0.2.0") as late, pytest.raises(errors.FailedPrecondition, match="supports only level 1"):
+        with released_cluster(release) as late, pytest.raises(errors.FailedPrecondition, match=f"only level {level}"):
             follow(late, london, "late")

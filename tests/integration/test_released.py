@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import api_surface, released_state
+from support import api_surface, released_level_2, released_state
 from support.command import carry_out
 from support.http_node import Node
 from support.released import RELEASED, RELEASES, extract, source_path
@@ -135,11 +135,49 @@ def test_everything_that_0_2_0_stored_works_from_its_folder_and_from_its_snapsho
         released_state.check(node, facts)
 
 
+@pytest.fixture
+def level_2(tmp_path: Path) -> tuple[Path, dict[str, Any]]:
+    """The extracted archive of 0.3.0, and what the release returned when it wrote the archive."""
+    folder = extract("data-f4381824.tar.gz", tmp_path / "released")
+    return folder, json.loads((folder / "facts.json").read_text())
+
+
 @pytest.mark.slow
-def test_no_route_parameter_or_metric_of_0_2_0_is_gone() -> None:
+def test_primary_data_of_0_3_0_works(level_2, tmp_path: Path) -> None:
+    folder, facts = level_2
+    with Node(tmp_path / "upgraded", folder / "data") as node:
+        assert node.read("sys/feature-level")["level"] == 2
+        released_level_2.check(node, facts)
+        released_level_2.check_primary(node)
+        released_level_2.check_erasure_log(node, facts, folder / "earlier.hfsnap")
+
+
+@pytest.mark.slow
+def test_dr_secondary_of_0_3_0_works_after_promotion_at_the_newest_level(level_2, tmp_path: Path) -> None:
+    folder, facts = level_2
+    with Node(tmp_path / "promoted", folder / "secondary/data") as node:
+        released_level_2.promote(node, folder / "secondary/keys.json")
+        node.token = json.loads((folder / "keys.json").read_text())["root_token"]
+        assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
+        released_level_2.check(node, facts)
+
+
+@pytest.mark.slow
+def test_snapshot_of_0_3_0_works_in_a_new_cluster(level_2, tmp_path: Path) -> None:
+    folder, facts = level_2
+    with Node(tmp_path / "restored") as node:
+        node.run("operator", "raft", "snapshot", "restore", "-yes", "-force", str(folder / "state.hfsnap"))
+        eventually(lambda: node.read("sys/seal-status")["sealed"], "the restore seals the node")
+        node.unseal(folder / "keys.json")
+        released_level_2.check(node, facts)
+
+
+@pytest.mark.slow
+def test_no_route_parameter_or_metric_of_a_release_is_gone() -> None:
     current = api_surface.surface()
+    released = [line for commit in COMMITS[1:] for line in (RELEASED / f"api-{commit}.txt").read_text().splitlines()]
     gone = []
-    for name, _, items in (line.partition(":") for line in (RELEASED / "api-facea219.txt").read_text().splitlines()):
+    for name, _, items in (line.partition(":") for line in released):
         gone += (
             [f"{name}: {item}" for item in items.split() if item not in current[name]] if name in current else [name]
         )

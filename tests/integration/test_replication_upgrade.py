@@ -89,7 +89,7 @@ def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None
         upgrade(london)
         eventually(lambda: status(london, DR)["mode"] == "secondary" and status(london, DR)["whole"], "london follows")
         assert read(paris, "sys/feature-level")["level"] == 1
-        eventually(lambda: write(paris, "sys/feature-level")["level"] == 2, "the level is raised")
+        eventually(lambda: write(paris, "sys/feature-level", level=2)["level"] == 2, "the level is raised")
 
 
 def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented_order() -> None:
@@ -146,7 +146,7 @@ def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented
         check_service("mixed", london)
         upgrade(london)
         check_service("upgraded", london)
-        eventually(lambda: write(london, "sys/feature-level")["level"] == 2, "the level is raised")
+        eventually(lambda: write(london, "sys/feature-level", level=2)["level"] == 2, "the level is raised")
         write(london, "sys/rotate")
         check_service("raised", london)
         assert read(rome, "sys/feature-level")["level"] == 2

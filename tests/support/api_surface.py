@@ -110,7 +110,7 @@ def metrics(primary: Node, secondary: Node) -> Entries:
     eventually(lambda: "holdfast_reencryption_under_way" in scrape(primary), "re-encryption is reported")
     for node in (primary, secondary):
         for family in text_string_to_metric_families(scrape(node)):
-            if family.name.startswith("holdfast_") and not family.name.endswith("_created"):
+            if family.name.startswith(("holdfast_", "vault_")) and not family.name.endswith("_created"):
                 name = family.name + ("_total" if family.type == "counter" else "")
                 yield (
                     f"metric {name} {family.type}",
