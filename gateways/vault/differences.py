@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.core.request import Response
 
-API_VERSION = "1.16.0"
+API_VERSION = "1.21.0"
 """The Vault version that the API reports. Clients enable features by version, and do not know Holdfast's versions."""
 
 _NOT_SEMANTIC = re.compile(r"[^0-9A-Za-z.-]+")

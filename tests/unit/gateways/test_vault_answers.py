@@ -71,7 +71,7 @@ def test_what_is_no_json_object_is_sent_as_it_is_and_nothing_stored_is_taken_for
 @pytest.mark.parametrize("path", ["sys/seal-status", "sys/unseal"])
 def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
     _, body = answer(Response(data={"version": "0.2.0.dev1+local"}), path=path)
-    assert body["version"] == body["data"]["version"] == "1.16.0+holdfast.0.2.0.dev1-local"
+    assert body["version"] == body["data"]["version"] == "1.21.0+holdfast.0.2.0.dev1-local"
     assert answer(Response(data={"version": "mine"}))[1]["data"] == {"version": "mine"}
 
 
