@@ -27,6 +27,7 @@ from holdfast.client.migration.model import (
 )
 from holdfast.client.migration.selection import Selection
 from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.vault_objects import mount_flags
 from holdfast.proto.errors import NotFound, PermissionDenied
 
 _OWN = frozenset({"cubbyhole", "identity", "system", "ns_cubbyhole", "ns_identity", "ns_system"})
@@ -144,11 +145,12 @@ class VaultSource:
         """Yield the target mount for a source mount, and its settings."""
         name = self._selection.mount(mount.path, single=single).removeprefix(namespace).rstrip("/")
         mount_data = {
-            "type": "kv",
+            "type": facts["type"],
             "description": facts.get("description") or "",
             "options": {"version": "2" if mount.versioned else "1"},
             "config": vault_engines.mount_config(facts),
             "local": bool(facts.get("local")),
+            **mount_flags(facts),
         }
         whole = f"{namespace}{name}/"
         document = Document("mount", mount.path, f"{namespace}sys/mounts/{name}", mount_data, mount=whole)

@@ -8,7 +8,13 @@ from typing import Any
 
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.vault_api import VaultApi
-from holdfast.client.migration.vault_objects import as_grants, read_collection, to_document, tuning_parameters
+from holdfast.client.migration.vault_objects import (
+    as_grants,
+    mount_flags,
+    read_collection,
+    to_document,
+    tuning_parameters,
+)
 
 _JWT_KEY_SOURCES = ("jwks_url", "jwt_validation_pubkeys", "oidc_discovery_url")
 
@@ -70,7 +76,8 @@ def _mount(mount: AuthMount, path: str, method: Mapping[str, Any]) -> Document:
         "auth method",
         mount.path,
         path,
-        {"type": mount.type, "description": method.get("description") or "", "local": bool(method.get("local"))},
+        {"type": mount.type, "description": method.get("description") or "", "local": bool(method.get("local"))}
+        | mount_flags(method),
         () if mount.type == "token" else ("type", "local"),
         source_id=method["accessor"],
         id_field="accessor",

@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.client.migration import vault_transit
 from holdfast.client.migration.model import Document, Inventory
 from holdfast.client.migration.vault_api import VaultApi
-from holdfast.client.migration.vault_objects import as_grants, read_collection, tuning_parameters
+from holdfast.client.migration.vault_objects import as_grants, mount_flags, read_collection, tuning_parameters
 
 _WITH_ROLES = {
     "pki": "CA keys cannot be read: import or generate an issuer. Certificates, revocations and the URL, CRL and ACME"
@@ -34,6 +34,7 @@ def read(api: VaultApi, namespace: str, path: str, mount: Mapping[str, Any], inv
         inventory.leave_out(place, f"the engine {type_} is not copied: configure it again in the target")
         return
     data = {"type": type_, "description": mount.get("description") or "", "local": bool(mount.get("local"))}
+    data |= mount_flags(mount)
     mount_path = f"{namespace}sys/mounts/{path.rstrip('/')}"
     inventory.documents.append(Document("mount", place, mount_path, data, ("type", "local"), guards=(place,)))
     with inventory.record_refusal(f"{mount_path}/tune", guards=(place,)):

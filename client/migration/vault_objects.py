@@ -42,6 +42,11 @@ def as_grants(documents: list[Document]) -> list[Document]:
     return [replace(document, grant=True) for document in documents]
 
 
+def mount_flags(mount: Mapping[str, Any]) -> dict[str, bool]:
+    """Return those flags of an entry in sys/mounts or sys/auth that are set, and that have no effect in Holdfast."""
+    return {name: True for name in ("seal_wrap", "external_entropy_access") if mount.get(name)}
+
+
 def tuning_parameters(response: Mapping[str, Any]) -> dict[str, Any]:
     """Convert a tuning response to the parameters that every mount accepts. An empty response yields the defaults."""
     max_ttl = response.get("max_lease_ttl") or _SYSTEM_TTL_S

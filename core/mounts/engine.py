@@ -15,8 +15,8 @@ import msgspec
 
 import holdfast
 from holdfast.core.mounts import tuning as mount_tuning
+from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
-from holdfast.core.mounts.kv_aliases import translate_kv_alias
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.table import (
     AUTH_PREFIX,
@@ -66,11 +66,13 @@ RESERVED = ("sys", "auth", "audit", "cubbyhole", "identity")
 _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _TUNE = "tune"
 _BASE = {Kind.SECRET: "", Kind.AUTH: AUTH_PREFIX}
+_FLAGS = ("seal_wrap", "external_entropy_access")
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", default=None),
     "options": Options("Engine-specific options. When tuning, only the given options change."),
     "local": Boolean("Make the mount local: its data is not replicated, and each cluster has its own.", default=None),
+    **{name: Boolean(mount_tuning.NO_EFFECT, default=None) for name in _FLAGS},
     "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG),
     **mount_tuning.CONFIG,
 }
@@ -86,11 +88,9 @@ _IMPORT: Mapping[str, Field] = {
 _MOUNT = {"path": "Path of the mount. Append /tune for its settings."}
 _PLUGIN_FIELDS = {
     "deprecation_status": "supported",
-    "external_entropy_access": False,
     "plugin_version": "",
     "running_plugin_version": f"v{holdfast.__version__}+builtin",
     "running_sha256": "",
-    "seal_wrap": False,
 }
 
 _MOVE = (Via("update remount", in_handler=True),)
@@ -276,9 +276,11 @@ class MountsEngine:
                 )
         if len(table.mounts) >= MOUNTS_MAX:
             raise FailedPrecondition(f"the limit of {MOUNTS_MAX} mounts is reached: disable one first")
-        data = translate_kv_alias(ctx.data) if ctx.vault_api and kind is Kind.SECRET else ctx.data
-        type_ = data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
+        uses_vault_names = kind is Kind.SECRET and (ctx.vault_api or ctx.data["type"] == "generic")
+        data = translate_kv_alias(ctx.data) if uses_vault_names else ctx.data
+        written_type = data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
         available = self._plugins[kind]
+        type_ = written_type if written_type in available else ALIASES.get((kind, data["type"]), written_type)
         if not _TYPE.fullmatch(type_) or type_ not in available:
             kind_name = "engine" if kind is Kind.SECRET else "auth method"
             raise InvalidArgument(
@@ -287,14 +289,17 @@ class MountsEngine:
         mount = new_mount(
             engine=type_,
             created=rfc3339(ctx.now),
-            options=self._options(kind, type_, data),
+            options=self._options(ctx, kind, type_, data["options"] or {}),
             description=ctx.data["description"] or "",
             random_bytes=ctx.random_bytes,
             kind=kind,
             local=bool(ctx.data["local"]),
         )
         mount = msgspec.structs.replace(
-            mount, config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s)
+            mount,
+            config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s),
+            alias="" if written_type == type_ else written_type,
+            **{name: bool(ctx.data[name]) for name in _FLAGS},
         )
         suffix = mount.accessor.rpartition("_")[2]
         if any(other.uuid.startswith(suffix) and other.accessor == mount.accessor for other in table.mounts.values()):
@@ -304,7 +309,7 @@ class MountsEngine:
     def _tune(self, ctx: HandlerContext, mount: Mount) -> Mount:
         if ctx.data["local"] is not None:
             raise InvalidArgument("local cannot be changed after a mount is enabled: enable a new mount", field="local")
-        if ctx.data["type"]:
+        if (type_ := ctx.data["type"]) and mount.type not in (type_, ALIASES.get((mount.kind, type_))):
             raise InvalidArgument("the type of a mount cannot be changed: enable a new mount", field="type")
         if ctx.data["config"] is not None:
             raise InvalidArgument(
@@ -316,19 +321,30 @@ class MountsEngine:
         }
         if ctx.data["description"] is not None:
             changes["description"] = ctx.data["description"]
+        if type_:
+            changes["alias"] = "" if type_ == mount.type else type_
+        if not ctx.vault_api:  # Vault ignores them here. They can be set for a mount that an earlier release enabled
+            changes |= {name: ctx.data[name] for name in _FLAGS if ctx.data[name] is not None}
         if ctx.data["options"] is not None:
-            changes["options"] = {**mount.options, **self._options(mount.kind, mount.type, ctx.data)}
+            changes["options"] = {**mount.options, **self._options(ctx, mount.kind, mount.type, ctx.data["options"])}
+            if ctx.vault_api:  # an empty value removes an option
+                changes["options"] = {name: value for name, value in changes["options"].items() if value}
             check_change = getattr(self._plugins[mount.kind].get(mount.type), "check_change", None)
             if check_change is not None:
                 check_change(mount.options, changes["options"])
         return msgspec.structs.replace(mount, **changes, unused=False)
 
-    def _options(self, kind: Kind, type_: str, data: Mapping[str, Any]) -> dict[str, str]:
-        options: dict[str, str] = data["options"] or {}
+    def _options(self, ctx: HandlerContext, kind: Kind, type_: str, options: dict[str, str]) -> dict[str, str]:
+        """Validate options. Vault stores any option, and of its built-in plug-ins only `kv` reads one: `version`."""
         check = getattr(self._plugins[kind].get(type_), "check_options", None)
+        effective = options
+        if (ctx.vault_api or "uuid" in ctx.data) and (check is None or type_ == "kv"):  # only an import has a UUID
+            effective = {name: value for name, value in options.items() if name == "version"}
         if check is not None:
-            check(options)
-        elif options:
+            check(effective)
+        elif effective.get("version"):
+            raise InvalidArgument(f"{type_} does not allow setting a version: remove the option", field="options")
+        elif effective.keys() - {"version"}:
             raise InvalidArgument("the engine takes no options", field="options")
         return options
 
@@ -353,7 +369,8 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if settings:
         config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s, ctx.default_ttl_s)
         config = _with_token_type(config, mount) if ctx.vault_api else config
-        return Response(data={"description": mount.description, "options": mount.options or None, **config})
+        options = vault_options(mount) if ctx.vault_api else mount.options
+        return Response(data={"description": mount.description, "options": options or None, **config})
     return Response(data=describe_mount(mount, vault_api=ctx.vault_api))
 
 
@@ -496,9 +513,13 @@ def describe_mount(mount: Mount, *, vault_api: bool) -> dict[str, Any]:
         "created_time": mount.created,
         "local": mount.local,
     }
-    if vault_api:
-        entry |= {**_PLUGIN_FIELDS, "options": mount.options, "config": _with_token_type(entry["config"], mount)}
-    return entry
+    flags = {name: getattr(mount, name) for name in _FLAGS}
+    if not vault_api:
+        return entry | {name: value for name, value in {**flags, "type_alias": mount.alias}.items() if value}
+    if mount.alias:
+        entry |= {"type": mount.alias, "engine": mount.type}
+    config = _with_token_type(entry["config"], mount)
+    return {**entry, **flags, **_PLUGIN_FIELDS, "options": vault_options(mount), "config": config}
 
 
 def _with_token_type(config: dict[str, Any], mount: Mount) -> dict[str, Any]:

@@ -73,6 +73,11 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     passthrough_request_headers: tuple[str, ...] = ()
     allowed_response_headers: tuple[str, ...] = ()
     user_lockout: LockoutConfig | None = None
+    force_no_cache: bool = False
+    allowed_managed_keys: tuple[str, ...] = ()
+    delegated_auth_accessors: tuple[str, ...] = ()
+    identity_token_key: str = ""
+    trim_request_trailing_slashes: bool = False
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -94,6 +99,11 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     local: bool = False
     unused: bool = False
     imported_accessor: str = ""
+    alias: str = ""
+    """The name with which the mount was enabled, if that is not `type` (see `aliases.py`)."""
+    seal_wrap: bool = False
+    """Has no effect. Like the next field, it is stored because Terraform replaces a mount that reads back otherwise."""
+    external_entropy_access: bool = False
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""

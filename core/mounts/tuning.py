@@ -19,6 +19,7 @@ from holdfast.proto.errors import InvalidArgument
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
 VISIBILITIES = ("unauth", "hidden")
 KEYS_MAX = 100
+NO_EFFECT = "Accepted for Vault compatibility; has no effect."
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -94,12 +95,17 @@ CONFIG: Mapping[str, Field] = {
         count_max=KEYS_MAX,
         default=None,
     ),
-    "allowed_response_headers": Texts(
-        "Accepted for Vault compatibility; has no effect.", count_max=KEYS_MAX, default=None
-    ),
+    "allowed_response_headers": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
+    "allowed_managed_keys": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
+    "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
+    "force_no_cache": Boolean(f"{NO_EFFECT} Cached reads are never stale.", default=None),
+    "identity_token_key": Text(NO_EFFECT, default=None),
+    "trim_request_trailing_slashes": Boolean(NO_EFFECT, default=None),
 }
 
 _LISTS = [name for name, field in CONFIG.items() if isinstance(field, Texts)]
+
+_REPORTED_IF_SET = ("token_type", "identity_token_key", "trim_request_trailing_slashes")
 
 _STORED = {"default_lease_ttl": "default_lease_ttl_s", "max_lease_ttl": "max_lease_ttl_s"}
 
@@ -144,7 +150,7 @@ def to_response(config: MountConfig) -> dict[str, Any]:
     settings: dict[str, Any] = {
         "default_lease_ttl": config.default_lease_ttl_s,
         "max_lease_ttl": config.max_lease_ttl_s,
-        "force_no_cache": False,
+        "force_no_cache": config.force_no_cache,
         "listing_visibility": config.listing_visibility,
     }
     for name in _LISTS:
@@ -152,7 +158,7 @@ def to_response(config: MountConfig) -> dict[str, Any]:
             settings[name] = list(keys)
     if config.user_lockout is not None:
         settings["user_lockout_config"] = _lockout_response(config.user_lockout)
-    return settings | ({"token_type": config.token_type} if config.token_type else {})
+    return settings | {name: value for name in _REPORTED_IF_SET if (value := getattr(config, name))}
 
 
 def effective_settings(config: MountConfig, system_s: int, default_s: int = 0) -> dict[str, Any]:

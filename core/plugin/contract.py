@@ -217,7 +217,7 @@ class TakesCertificates(Protocol):
 
 
 class TakesOptions(Protocol):
-    """An engine whose mounts accept options. Without this protocol, options are rejected."""
+    """An engine whose mounts accept options. Otherwise Vault's API only stores them, and gRPC rejects them."""
 
     def check_options(self, options: Mapping[str, str]) -> None:
         """Raise InvalidArgument for the field "options" if the options are invalid."""

@@ -12,7 +12,7 @@ from urllib.parse import unquote_plus
 import msgspec
 
 from holdfast.common.json_codec import parse_object
-from holdfast.core.mounts.kv_aliases import translate_kv_alias
+from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import Call, consistency_of, mfa_of, request_id_of, timeout_of, token_of, wrap_ttl_of
 from holdfast.gateways.common.forms import TooManyFields, parse_form, unquote

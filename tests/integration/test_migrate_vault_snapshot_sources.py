@@ -103,7 +103,7 @@ def move_to_raft(vault: RaftVault) -> None:
 def test_data_that_vault_1_1_wrote_keeps_working(target: Running, tmp_path: Path) -> None:
     plaintext = base64.b64encode(b"4111").decode()
     with raft_vault(require("vault-1.1"), storage="file") as vault:
-        vault.write("sys/mounts/old", type="generic")
+        vault.write("sys/mounts/old", type="generic", seal_wrap=True)
         vault.write("sys/mounts/apps", type="kv", options={"version": "2"})
         for engine in ("transit", "pki"):
             vault.write(f"sys/mounts/{engine}", type=engine)
@@ -130,6 +130,8 @@ def test_data_that_vault_1_1_wrote_keeps_working(target: Running, tmp_path: Path
     with contextlib.closing(Api.of_cluster(target)) as cluster:
         login = cluster.call("POST", "auth/userpass/login/amy", {"password": "first-password"}, token="")["auth"]
         assert login["entity_id"] == entity
+        old = cluster.read("sys/mounts/old")
+        assert (old["type"], old["seal_wrap"], old["options"]) == ("generic", True, {})
         machine = cluster.call("POST", "auth/approle/login", approle, token="")["auth"]
         for credential in (token, login["client_token"], machine["client_token"]):
             assert cluster.read("apps/data/db?version=1", token=credential)["data"] == {"number": 1}

@@ -38,6 +38,11 @@ class Mount:
         return {"mounts": "", "auth": "auth/", "audit": "sys/audit/"}[self.table] + self.path
 
     @property
+    def written_type(self) -> str:
+        """The type as Vault reports it, which may be an older name of `type`."""
+        return self.type if self.entry["type"] == "kv-v2" else str(self.entry["type"])
+
+    @property
     def options(self) -> Mapping[str, str]:
         """The mount's options, such as the version of a KV engine."""
         return self.entry.get("options") or {}

@@ -93,7 +93,11 @@ def _compare_mounts(comparison: Comparison, namespace: str) -> None:
 
     def describe(store: Store, path: str) -> Data | None:
         entry = (source if store is comparison.source else target).get(path)
-        return entry and select({**entry, **entry["config"]}, "accessor", "default_lease_ttl", "max_lease_ttl")
+        if not entry:
+            return None
+        properties = select({**entry, **entry["config"]}, "accessor", "default_lease_ttl", "max_lease_ttl") or {}
+        type_ = (entry.get("type_alias") or entry["type"]).removeprefix("ns_")
+        return {**properties, "type": type_, "seal_wrap": bool(entry.get("seal_wrap"))}
 
     comparison.compare("mount", namespace, sorted({*source, *target}), describe)
     for path in sorted(source.keys() & target.keys()):

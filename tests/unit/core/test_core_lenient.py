@@ -13,10 +13,10 @@ async def lenient(node: CoreNode, operation: str, path: str, data: dict[str, obj
 
 async def test_unknown_members_are_left_out_with_a_warning_for_who_asks_for_that() -> None:
     node = await CoreNode().bootstrap()
-    mount = {"type": "kv", "seal_wrap": True, "local": False, "config": {"force_no_cache": True, "max_lease_ttl": "1h"}}
+    mount = {"type": "kv", "colour": "red", "local": False, "config": {"size": 1, "max_lease_ttl": "1h"}}
     with pytest.raises(InvalidArgument):
         await node.ask("update", "sys/mounts/team", mount)
-    warning = "Endpoint ignored these unrecognized parameters: [config.force_no_cache seal_wrap]"
+    warning = "Endpoint ignored these unrecognized parameters: [colour config.size]"
     assert (await lenient(node, "update", "sys/mounts/team", mount)).warnings == (warning,)
     assert (await node.ask("read", "sys/mounts/team"))["config"]["max_lease_ttl"] == 3600
     for _ in range(3):  # the decision on a request is kept; what it says of its members is not
@@ -108,3 +108,16 @@ async def test_ignoring_unknown_parameters_does_not_select_the_defaults_of_vault
     assert (await node.core.handle(request)).warnings == ("Endpoint ignored these unrecognized parameters: [colour]",)
     strict, tolerant = [await node.ask("read", f"sys/mounts/{name}") for name in ("strict", "tolerant")]
     assert tolerant["options"] == strict["options"]
+
+
+async def test_type_alias_and_seal_wrap_can_be_set_on_an_existing_mount() -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    await node.ask("update", "old/db", {"password": "p"})
+    await node.ask("update", "sys/mounts/old/tune", {"type": "generic", "seal_wrap": True})
+    mount = (await lenient(node, "read", "sys/mounts/old")).data
+    assert (mount["type"], mount["seal_wrap"], mount["options"]) == ("generic", True, {})
+    assert (await node.ask("read", "sys/mounts/old"))["type"] == "kv"
+    assert await node.ask("read", "old/db") == {"password": "p"}
+    with pytest.raises(InvalidArgument, match="cannot be changed"):
+        await node.ask("update", "sys/mounts/old/tune", {"type": "openldap"})

@@ -26,21 +26,18 @@ _ENTRY_IRRELEVANT = (
     "backend_aware_uuid",
     "namespace_id",
     "mount_state",
-    "seal_wrap",
-    "external_entropy_access",
     "plugin_version",
     "running_plugin_version",
     "running_sha256",
 )
-_CONFIG_IRRELEVANT = (
+_WITHOUT_EFFECT = (
     "force_no_cache",
-    "plugin_name",
     "allowed_managed_keys",
     "delegated_auth_accessors",
     "identity_token_key",
     "trim_request_trailing_slashes",
 )
-"""Settings of features that Holdfast lacks. None of them restricts access."""
+"""Settings that Holdfast stores and returns, although it lacks their features. None of them restricts access."""
 
 
 def translate(scope: Scope, is_supported: Callable[[Mount], bool]) -> Iterator[Step]:
@@ -85,19 +82,19 @@ def _note_audit_keys(scope: Scope, mount: Mount) -> None:
 
 def _to_parameters(scope: Scope, mount: Mount) -> dict[str, Any]:
     entry = Fields(mount.entry).copy("uuid", "accessor", "description", "local").ignore(*_ENTRY_IRRELEVANT)
+    entry.copy_if_set("seal_wrap", "external_entropy_access")
     config = _to_tuning(scope, mount, entry.take("config", {}))
     options = dict(mount.options)
     if mount.type == "kv":
-        options = {**options, "version": "2" if options.get("version") == "2" else "1"}
-        options.pop("leased_passthrough", None)
-    elif options:  # Vault stores options for every type, and only kv reads them
-        scope.note("mount", mount.api_path, f"these options have no effect: {', '.join(sorted(options))}")
-        options = {}
-    return {**entry.finish(), "type": mount.type, "options": options, "config": config}
+        options["version"] = "2" if options.get("version") == "2" else "1"
+    elif options.pop("version", None):  # Vault lets `tune` store it for every type
+        scope.note("mount", mount.api_path, "the option version is not imported, because only kv has versions")
+    return {**entry.finish(), "type": mount.written_type, "options": options, "config": config}
 
 
 def _to_tuning(scope: Scope, mount: Mount, stored: Mapping[str, Any]) -> dict[str, Any]:
-    config = Fields(stored).seconds("default_lease_ttl", "max_lease_ttl").ignore(*_CONFIG_IRRELEVANT)
+    config = Fields(stored).seconds("default_lease_ttl", "max_lease_ttl").ignore("plugin_name")
+    config.copy_if_set(*_WITHOUT_EFFECT)
     config.copy_if_set("listing_visibility", "passthrough_request_headers", "allowed_response_headers", *_AUDIT_KEYS)
     token_type, lockout = _parse_token_type(config.take("token_type", 0)), config.take("user_lockout_config", {})
     tuning = config.finish()

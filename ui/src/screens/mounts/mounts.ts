@@ -7,6 +7,8 @@ export interface Mount {
   /** Without a trailing slash, and without "auth/". */
   name: string;
   type: string;
+  /** The plug-in, if the mount was enabled with another name for it. */
+  engine?: string;
   description: string;
   accessor: string;
   local: boolean;
@@ -26,7 +28,11 @@ export function useMounts(kind: MountKind): QueryState<Mount[]> {
   return useQuery(
     async (signal) => {
       const mounts = await api.read<Record<MountKind, Record<string, Mount>>>("sys/internal/ui/mounts", { signal });
-      return Object.entries(mounts[kind]).map(([path, mount]) => ({ ...mount, name: path.replace(/\/$/, "") }));
+      return Object.entries(mounts[kind]).map(([path, mount]) => ({
+        ...mount,
+        type: mount.engine ?? mount.type,
+        name: path.replace(/\/$/, ""),
+      }));
     },
     [kind],
   );

@@ -77,11 +77,14 @@ export function screenOf(mount: Mount): string {
 interface MountResponse {
   path: string;
   type: string;
+  /** The plug-in, if `type` is another name for it. */
+  engine?: string;
   description?: string;
   options?: { version?: string } | null;
 }
 
-function mountOf(path: string, { type, description = "", options }: MountResponse): Mount {
+function mountOf(path: string, response: MountResponse): Mount {
+  const { engine: type = response.type, description = "", options } = response;
   return { path, type, description, versioned: type === "kv" && options?.version === "2" };
 }
 
