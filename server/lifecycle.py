@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from holdfast.server.exits import EXIT_FATAL
 from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.node import Node
 from holdfast.server.process import on_hangup, on_termination, process_age_ms, settle_garbage_collector
+from holdfast.server.systemd import ServiceManager
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -33,15 +35,30 @@ async def run(
     Raises ConfigError or HoldfastError if the node cannot start.
     """
     asyncio.get_running_loop().set_exception_handler(_loop_exception)
-    stopping = asyncio.Event()
-    undo_signals = on_termination(lambda _: stopping.set())
+    manager, ready, stopping = ServiceManager.from_environment(), asyncio.Event(), asyncio.Event()
+
+    def started() -> None:
+        ready.set()
+        manager.notify_ready()
+        on_ready()
+
+    def reload() -> None:
+        # A reload ends with READY, which must not be reported during startup or shutdown.
+        with manager.reloading() if ready.is_set() and not stopping.is_set() else contextlib.nullcontext():
+            node.reload_certificates()
+
+    def stop(_signal: str) -> None:
+        manager.notify_stopping()
+        stopping.set()
+
+    undo_signals = on_termination(stop)
     try:
         node = Node(config, config_file=config_file)
         if config.chaos.throwaway:
             log.warning("throwaway_cluster", message="this node belongs to a throw-away cluster: keep nothing in it")
-        undo_reload = on_hangup(node.reload_certificates)
+        undo_reload = on_hangup(reload)
         try:
-            return await _run_to_the_end(node, node.start(prepare), on_ready, stopping, cache_bytes(config))
+            return await _run_to_the_end(node, node.start(prepare), started, stopping, cache_bytes(config))
         finally:
             undo_reload()
     except Fatal as error:

@@ -1,15 +1,19 @@
 """The systemd unit: systemd takes it, and its commands start and reload a node."""
 
 import configparser
+import os
 import shlex
+import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 from support.running import eventually, started_cluster
 
 from holdfast.client.local import LocalCluster
+from holdfast.server.systemd import ServiceManager
 
 UNIT = Path(__file__).resolve().parents[2] / "packaging/systemd/holdfast.service"
 PROGRAMS = Path(sys.executable).parent
@@ -37,17 +41,37 @@ def test_systemd_takes_the_unit(tmp_path: Path) -> None:
 
 
 @pytest.mark.requires("pidof", "/bin/kill")
-def test_its_commands_start_and_reload_a_node(service: configparser.SectionProxy) -> None:
+def test_its_commands_start_and_reload_a_node_that_notifies_systemd(service: configparser.SectionProxy) -> None:
     program, *arguments = shlex.split(service["ExecStart"])
     assert arguments == ["--config", "/etc/holdfast/node.yaml"]
+    assert service["Type"] == "notify"
+    systemd, address = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), f"holdfast-test-{os.getpid()}"
+    systemd.bind(f"\0{address}")
+    systemd.settimeout(60)
 
     def prepare(cluster: LocalCluster) -> None:
         cluster.nodes[0].daemon = [str(PROGRAMS / Path(program).name)]
+        cluster.nodes[0].environment["NOTIFY_SOCKET"] = f"@{address}"
 
-    with started_cluster(1, prepare) as cluster:
+    with systemd, started_cluster(1, prepare) as cluster:
         (node,) = cluster.nodes
+        assert systemd.recv(100) == b"READY=1"
+        began_us = time.monotonic_ns() // 1000
         running = subprocess.run(["pidof", "-x", "holdfastd"], capture_output=True, text=True, check=False).stdout
         assert str(node.pid) in running.split(), "docs/operations/configure.md finds it so"
         subprocess.run(shlex.split(service["ExecReload"].replace("$MAINPID", str(node.pid))), check=True)
         eventually(lambda: "certificates_reloaded" in node.log_file.read_text(), "the node reads its certificates anew")
+        state, _, reloaded_us = systemd.recv(100).partition(b"\nMONOTONIC_USEC=")
+        assert state == b"RELOADING=1"
+        assert began_us <= int(reloaded_us) <= time.monotonic_ns() // 1000
+        assert systemd.recv(100) == b"READY=1"
         assert node.stop() == 0
+        assert systemd.recv(100) == b"STOPPING=1"
+
+
+def test_a_missing_notification_socket_is_tolerated_and_not_inherited(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "absent"))
+    ServiceManager.from_environment().notify_ready()
+    assert "NOTIFY_SOCKET" not in os.environ

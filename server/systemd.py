@@ -1,0 +1,54 @@
+"""Reports the node's state to a service manager with systemd's notification protocol, sd_notify(3)."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import time
+from collections.abc import Iterator
+
+import structlog
+
+SEND_TIMEOUT_S = 1.0
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+class ServiceManager:
+    """Sends notifications to the Unix socket at `address`, or nowhere if that is empty. A failure is only logged."""
+
+    def __init__(self, address: str) -> None:
+        self._address = "\0" + address[1:] if address.startswith("@") else address
+
+    @classmethod
+    def from_environment(cls) -> ServiceManager:
+        """Take the address out of the environment, so that child processes cannot report in the node's name."""
+        return cls(os.environ.pop("NOTIFY_SOCKET", ""))
+
+    def notify_ready(self) -> None:
+        """Report that the node's ports are open. It may be sealed, because unsealing can need an operator."""
+        self._send("READY=1")
+
+    def notify_stopping(self) -> None:
+        """Report that a graceful shutdown has begun."""
+        self._send("STOPPING=1")
+
+    @contextlib.contextmanager
+    def reloading(self) -> Iterator[None]:
+        """Report the start and the end of a reload, whether or not it succeeds."""
+        self._send(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
+        try:
+            yield
+        finally:
+            self.notify_ready()
+
+    def _send(self, message: str) -> None:
+        if not self._address:
+            return
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+                sender.settimeout(SEND_TIMEOUT_S)
+                sender.sendto(message.encode(), self._address)
+        except OSError as error:
+            log.warning("service_manager_not_notified", state=message.partition("=")[0], reason=str(error))
