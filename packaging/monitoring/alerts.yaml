@@ -6,17 +6,18 @@
 # A counter with labels first appears with a value above 0, which increase() does not count. Rules on such counters
 # therefore also match a series that is new: `X unless X offset 5m`.
 groups:
+  # These rules recognize a cluster by its job, because a replaced pod is another instance, or no target at all.
   - name: holdfast-availability
     rules:
       - alert: HoldfastNodeDown
-        expr: up == 0 and on (job, instance) last_over_time(holdfast_build_info[1d])
+        expr: up == 0 and on (job) last_over_time(holdfast_build_info[1d])
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Check the process and its network."
       - alert: HoldfastClusterUnavailable
         expr: |
-          count by (job) (last_over_time(holdfast_build_info[1d]) and on (job, instance) up)
+          count by (job) (last_over_time(holdfast_build_info[1d]))
           unless on (job) (holdfast_sealed == 0 and on (job, instance) holdfast_leader_known == 1)
         for: 1m
         labels: {severity: critical}

@@ -87,6 +87,21 @@ tests:
           - {labels: '{alertname="HoldfastClusterUnavailable"}', value: 1}
           - {labels: '{alertname="HoldfastNodeDown"}', value: 1}
 
+  - name: all pods are replaced; those of one cluster never start, and those of another never get an address
+    interval: 1m
+    input_series:
+      - {series: 'up{job="crashing", instance="old"}', values: "1x4 stale"}
+      - {series: 'up{job="crashing", instance="new"}', values: "_x6 0x20"}
+      - {series: 'holdfast_build_info{job="crashing", instance="old"}', values: "1x4 stale"}
+      - {series: 'up{job="pending", instance="old"}', values: "1x4 stale"}
+      - {series: 'holdfast_build_info{job="pending", instance="old"}', values: "1x4 stale"}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HoldfastClusterUnavailable"}', value: 2}
+          - {labels: '{alertname="HoldfastNodeDown"}', value: 1}
+
   - name: the remaining conditions are healthy for 20 minutes, then all fail
     interval: 1m
     input_series:
