@@ -7,6 +7,7 @@ import contextlib
 import socket
 from collections.abc import Awaitable, Callable
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 import msgspec
 import structlog
@@ -23,6 +24,7 @@ from holdfast.proto.errors import (
     InvalidArgument,
     NoLeader,
     PermissionDenied,
+    Unavailable,
 )
 from holdfast.server import peer_certificates
 from holdfast.server.config import NodeConfig, parse_address
@@ -43,6 +45,9 @@ TIMEOUT_S = 5.0
 ADDRESSES_MAX = 16
 """The maximum number of IP addresses that are contacted for one host name."""
 
+FORCE_INIT_FILE = "force-init"
+"""A file in the data folder with which the operator asserts that the nodes that do not respond have no cluster."""
+
 log = structlog.stdlib.get_logger(__name__)
 
 
@@ -62,6 +67,7 @@ class JoinReply(msgspec.Struct, frozen=True, kw_only=True):
     leader_address: from a follower, the leader's cluster address.
     problem: why the node was not added.
     untrusted: whether the other node's certificate failed verification. Only the asking node sets it.
+    unanswered: why addresses gave no answer, so that they may have a cluster. Only the asking node sets it.
     """
 
     cluster_exists: bool
@@ -69,6 +75,7 @@ class JoinReply(msgspec.Struct, frozen=True, kw_only=True):
     leader_address: str = ""
     problem: str = ""
     untrusted: bool = False
+    unanswered: tuple[str, ...] = ()
 
 
 class AutomaticJoin:
@@ -116,16 +123,25 @@ class AutomaticJoin:
         """Make this node the only member of a new cluster, and wait until it leads. Called before `sys/init`.
 
         Does nothing without `cluster.retry_join`. Raises FailedPrecondition if a node at those addresses has a cluster,
-        and Conflict while another call is in progress.
+        Unavailable if one does not answer, and Conflict while another call is in progress.
         """
         if not self._config.cluster.retry_join:
             return
         if self._founding:
             raise Conflict("another request is initializing this node; check `holdfast status`")
+        override = Path(self._config.data_dir) / FORCE_INIT_FILE
         self._founding = True  # set first, so that of two nodes that are initialized at once, at most one proceeds
         try:
             async with self._asking:
                 reply = await self._ask_all()
+                if reply.unanswered and not override.exists():
+                    raise Unavailable(
+                        "this node does not start a cluster, because a node in cluster.retry_join did not answer and"
+                        f" may already have one ({'; '.join(reply.unanswered)}). Start all nodes with the same cluster"
+                        " secret or CA, and retry. If you are sure that no cluster exists, create the file"
+                        f" {FORCE_INIT_FILE} in this node's data directory, and retry"
+                    )
+                override.unlink(missing_ok=True)
                 if reply.cluster_exists or not self._raft.found_cluster():
                     raise FailedPrecondition(
                         "a node in cluster.retry_join already has a cluster or is being initialized, so this node"
@@ -134,7 +150,7 @@ class AutomaticJoin:
                     )
         finally:
             self._founding = False
-        log.info("cluster_founded")
+        log.info("cluster_founded", unanswered=reply.unanswered)
         ready = asyncio.Event()
         unsubscribe = self._raft.on_role_change(lambda status: ready.set() if status.ready else None)
         try:
@@ -145,23 +161,27 @@ class AutomaticJoin:
 
     async def _ask_all(self) -> JoinReply:
         """Ask the nodes at all configured addresses, and then the leader if only followers responded."""
-        resolved = await asyncio.gather(*map(_resolve, self._config.cluster.retry_join))
+        cluster = self._config.cluster
+        resolved = await asyncio.gather(*(_resolve(one) for one in cluster.retry_join if one != cluster.advertise))
         addresses = dict.fromkeys(address for group in resolved for address in group)
         replies = await asyncio.gather(*map(self._ask, addresses))
         members = [reply for reply in replies if reply.cluster_exists]
         if not members:
-            return JoinReply(cluster_exists=False, problem=self._explain_waiting(replies))
+            unanswered = tuple(reason for reply in replies for reason in reply.unanswered)
+            return JoinReply(cluster_exists=False, problem=self._explain_waiting(replies), unanswered=unanswered)
         best = max(members, key=lambda reply: (reply.added, bool(reply.leader_address)))
         if best.leader_address:
-            return msgspec.structs.replace(await self._ask(best.leader_address), cluster_exists=True)
+            return msgspec.structs.replace(await self._ask(best.leader_address), cluster_exists=True, unanswered=())
         return best
 
     def _explain_waiting(self, replies: list[JoinReply]) -> str:
         advice = "no node in cluster.retry_join has a cluster yet; run `holdfast operator init` on one node"
+        if any(reply.unanswered for reply in replies):
+            advice = "not every node in cluster.retry_join answers, and the others have no cluster; start all nodes"
         if any(reply.untrusted for reply in replies):
             advice = (
                 "this node does not trust the certificate of a node in cluster.retry_join; give all nodes the same"
-                " cluster secret or CA. Initializing this node now could start a second cluster"
+                " cluster secret or CA"
             )
         if peer_certificates.is_generated(self._config):
             advice += (
@@ -186,7 +206,12 @@ class AutomaticJoin:
             return JoinReply(cluster_exists=True, problem=f"{address} sent an invalid response")
         except HoldfastError as error:
             unreached = error.details.get("unreached")  # otherwise a node responded, and may have a cluster
-            return JoinReply(cluster_exists=not unreached, problem=error.message, untrusted=unreached == "certificate")
+            return JoinReply(
+                cluster_exists=not unreached,
+                problem=error.message,
+                untrusted=unreached == "certificate",
+                unanswered=(error.message,) if unreached else (),
+            )
 
     # The member
 

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import shutil
+import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -14,9 +15,10 @@ from cryptography.hazmat.primitives import hashes
 from support.peers import PATIENCE_S, patient
 
 from holdfast.client.local_node import free_ports
+from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Operation, Request
-from holdfast.proto.errors import FailedPrecondition, HoldfastError
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server import pki, preflight
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.config_file import parse
@@ -73,6 +75,16 @@ class Nodes:
         request = Request(operation=Operation.UPDATE, path=path, data=data, token=self.token)
         return (await self.running[number]._handle(request)).data
 
+    def force_init_file(self, number: int) -> Path:
+        return self.folder / f"data-{number}" / automatic.FORCE_INIT_FILE
+
+    async def start_alone(self, number: int) -> Node:
+        """Start and initialize a node while the others are down."""
+        node = await self.start(number)
+        self.force_init_file(number).touch()
+        await self.initialize(number)
+        return node
+
     async def initialize(self, number: int) -> None:
         keys = await self.write(number, "sys/init", secret_shares=1, secret_threshold=1)
         self.share, self.token = keys["keys"][0], keys["root_token"]
@@ -99,7 +111,7 @@ async def until(condition: Callable[[], object]) -> None:
 @pytest.fixture
 def nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Nodes:
     monkeypatch.setattr(automatic, "RETRY_S", 0.1)
-    # A stall must not make a node seem unreachable: `sys/init` and unsealing skip such a node.
+    # A stall must not make a node seem unreachable: `sys/init` then fails, and unsealing skips that node.
     monkeypatch.setattr(automatic, "TIMEOUT_S", PATIENCE_S)
     monkeypatch.setattr("holdfast.cluster.peer.network.PeerLimits", patient)
     monkeypatch.setattr("holdfast.server.node.overwrite_freed_memory_soon", lambda: None)
@@ -150,6 +162,51 @@ async def test_a_member_that_lost_its_data_returns_and_cannot_be_initialized(nod
     assert not nodes.running[1].sealed
 
 
+@pytest.mark.parametrize("peer", ["down", "paused", "untrusted", "unresolved"])
+@stops_nodes
+async def test_a_node_founds_no_cluster_while_a_peer_is_silent(
+    nodes: Nodes, peer: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    silent = "x" * 64 + ":8201" if peer == "unresolved" else nodes.address(1)  # too long for a DNS query
+    if peer == "untrusted":
+        await nodes.start(1, OTHER_SECRET)
+    with socket.socket() as paused:
+        if peer == "paused":
+            paused.bind(("127.0.0.1", int(silent.rpartition(":")[2])))
+            paused.listen()
+            limits = functools.partial(PeerLimits, handshake_timeout_s=0.2)
+            monkeypatch.setattr("holdfast.cluster.peer.network.PeerLimits", limits)
+        await nodes.start(0, retry_join=[nodes.address(0), silent])
+        with pytest.raises(Unavailable, match=f"may already have one.*{silent}.*force-init"):
+            await nodes.write(0, "sys/init")
+        assert nodes.members(0) == []
+        assert "operator init" not in nodes.running[0]._automatic_join.problem
+
+        nodes.force_init_file(0).touch()
+        await nodes.initialize(0)
+    assert nodes.members(0) == ["vault-0"]
+    assert not nodes.force_init_file(0).exists()
+
+
+@stops_nodes
+async def test_a_peer_without_a_cluster_does_not_answer_for_a_silent_one(nodes: Nodes) -> None:
+    for number in (0, 2):
+        await nodes.start(number)
+    with pytest.raises(Unavailable, match=nodes.address(1)):
+        await nodes.write(2, "sys/init")
+    await nodes.start(1)
+    await nodes.initialize(2)
+
+
+@stops_nodes
+async def test_force_init_does_not_override_a_peer_that_has_a_cluster(nodes: Nodes) -> None:
+    await nodes.start_alone(0)
+    await nodes.start(2, top={"cluster_name": "staging"})
+    nodes.force_init_file(2).touch()
+    with pytest.raises(FailedPrecondition, match="does not start a second cluster"):
+        await nodes.write(2, "sys/init")
+
+
 @stops_nodes
 async def test_two_nodes_that_are_initialized_at_once_do_not_found_two_clusters(nodes: Nodes) -> None:
     for number in (0, 1):
@@ -160,8 +217,7 @@ async def test_two_nodes_that_are_initialized_at_once_do_not_found_two_clusters(
 
 @stops_nodes
 async def test_a_node_does_not_join_without_the_secret_or_under_another_cluster_name(nodes: Nodes) -> None:
-    await nodes.start(0)
-    await nodes.initialize(0)
+    await nodes.start_alone(0)
     await nodes.start(1, "")
     await nodes.start(2, top={"cluster_name": "staging"})
     await nodes.wait_problem(1, "cannot be reached: certificate")
@@ -175,8 +231,7 @@ async def test_a_node_does_not_join_without_the_secret_or_under_another_cluster_
 
 @stops_nodes
 async def test_a_node_that_trusts_the_cluster_but_is_not_trusted_does_not_join(nodes: Nodes) -> None:
-    leader = await nodes.start(0)
-    await nodes.initialize(0)
+    leader = await nodes.start_alone(0)
     await nodes.start(1, f"{OTHER_SECRET}\n{SECRET}\n")
     await until(lambda: leader._network.stats().refusals.get("certificate"))
     assert nodes.members(0) == ["vault-0"]
@@ -199,8 +254,7 @@ async def test_with_its_own_ca_a_cluster_adds_only_the_listed_node_ids(nodes: No
 
 @stops_nodes
 async def test_a_node_cannot_take_the_id_of_a_member_at_another_address(nodes: Nodes) -> None:
-    await nodes.start(0)
-    await nodes.initialize(0)
+    await nodes.start_alone(0)
     await nodes.start(2, top={"node_id": "vault-0"})
     await nodes.wait_problem(2, f"vault-0 is a member at {nodes.address(0)}")
 
