@@ -7,17 +7,17 @@ log from the position at which the copy began.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import wire
+from holdfast.cluster.replication import forks, timelines, wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.ranges import Stored, digest_of
-from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, ReplicationState
+from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, ReplicationState, Timeline
 from holdfast.cluster.replication.remote_primary import RemotePrimary
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Change, Put
@@ -35,7 +35,14 @@ DELETED_RECORDS = 250
 
 _REVISION_BYTES = 8
 
-Commit = Callable[[Iterable[Change], wire.LogPosition, Bookmark], Awaitable[None]]
+
+class Commit(Protocol):
+    """`Receiver.commit`."""
+
+    async def __call__(
+        self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark, timeline: Timeline = ()
+    ) -> None:
+        """Commit changes from the primary together with the new bookmark."""
 
 
 class FullCopy:
@@ -55,6 +62,9 @@ class FullCopy:
         held = before.held(raft.state.restored_at)
         self._usable = before.usable
         self._held = held
+        self._before, self._following = before, replication_state
+        self._traced = before.traced if timelines.received(raft.state, before) else 0
+        self._timeline: Timeline = ()
         self._raft = raft
         self._primary = primary
         self._epoch, self._name = replication_state.epoch.id, replication_state.secondary_id
@@ -71,14 +81,15 @@ class FullCopy:
     async def run(self) -> Bookmark:
         """Copy the key ranges that differ from the primary's.
 
-        Return the position in the primary's log from which streaming continues. Raises PrimaryError and the errors of
-        `commit`; the next full copy then skips what was already copied.
+        Return the position in the primary's log from which streaming continues. Raises Forked, PrimaryError and the
+        errors of `commit`; the next full copy then skips what was already copied.
         """
         after = self._first
         while True:
             compared = await self._compare(after, retained_after=b"" if self._start is None else None)
             if self._start is compared.at:
-                self._extent = compared.extent
+                forks.check_copy(self._raft.state, self._following, self._before, self._primary, compared)
+                self._extent, self._timeline = compared.extent, compared.timeline if compared.segment else ()
                 await self._take_keyring(compared)
             if next(self._raft.state.stored_after(after), None) is None:
                 await self._copy(after, b"")  # no local records to compare
@@ -123,6 +134,7 @@ class FullCopy:
             back=(held.epoch, held.revision, held.restored_at),
             back_requests_since_ms=held.requests_since_ms,
             unsettled=self._unsettled,
+            traced=self._traced,
         )
 
     @property
@@ -227,5 +239,7 @@ class FullCopy:
             usable=self._usable or start.index >= latest.index,
             extent=self._extent,
         )
-        await self._commit((), latest, bookmark)
+        if bookmark.whole and self._index_min == 0:  # a change of the filter stays at the same position
+            bookmark = replace(bookmark, traced=bookmark.revision if self._timeline else 0)
+        await self._commit((), latest, bookmark, self._timeline if bookmark.whole else ())
         return bookmark

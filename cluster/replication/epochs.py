@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 from msgspec.structs import replace
 
-from holdfast.cluster.replication.records import Epoch, Mode, Promotion
+from holdfast.cluster.replication.records import Divergence, Epoch, Mode, Promotion
 from holdfast.storage.keys import KeyClass
 
 ALL_SHARED = (KeyClass.SHARED.value,)
@@ -94,6 +94,18 @@ def find_fork(ours: Sequence[Epoch], theirs: Sequence[Epoch], mode: Mode) -> For
         at_ms=min(promotion.at_ms for promotion in promotions),
         synced_ms=min(promotion.synced_ms for promotion in promotions),
     )
+
+
+def with_divergence(fork: Fork | None, divergence: Divergence, theirs: Sequence[Epoch]) -> Fork | None:
+    """Return the fork, moved back to where the two logs diverged if that happened without a promotion."""
+    if divergence.after is None or (fork is not None and fork.after <= divergence.after):
+        return fork
+    return Fork(successor=theirs[-1].id, after=divergence.after, gaps=() if fork is None else fork.gaps)
+
+
+def are_related(ours: Sequence[Epoch], their_ids: Collection[str]) -> bool:
+    """Return whether two clusters have an epoch in common."""
+    return any(epoch.id in their_ids for epoch in ours)
 
 
 def for_announcement(epochs: Sequence[Epoch]) -> tuple[Epoch, ...]:

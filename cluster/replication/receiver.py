@@ -16,7 +16,7 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication import deletions, own_revisions, undo, wire
+from holdfast.cluster.replication import deletions, forks, own_revisions, timelines, undo, wire
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.copying import FullCopy
 from holdfast.cluster.replication.records import (
@@ -28,6 +28,7 @@ from holdfast.cluster.replication.records import (
     Mode,
     ReplicationState,
     Site,
+    Timeline,
     decode,
     encode,
 )
@@ -61,12 +62,6 @@ It then undoes the partial copy and serves its earlier data again.
 
 BOOKMARK_INTERVAL_S = 30.0
 """How often a secondary stores its position in the primary's log while that log advances without changes."""
-
-_PRIMARY_LOST_WRITES = (
-    "the primary was recovered from a lost quorum, and its log no longer contains this secondary's position:"
-    " it may lack acknowledged writes that this secondary has. Nothing was changed. To keep those writes,"
-    " promote this cluster; to discard them, run update-primary here"
-)
 
 _KEYRING_UNREADABLE = (
     "the primary's keyring is wrapped under a key that this cluster was not given, because one of the two missed a root"
@@ -127,6 +122,7 @@ class Receiver:
         self._reached = 0
         self._advance = asyncio.Event()
         self._seen = 0  # the bookmark revision that this node continues from
+        self._segment = ""  # the open segment of the primary's timeline as stored here
         self._stalled_since_s: float | None = None  # the first failure since the last commit
         self.progress = Progress()
         self.canary: Canary | None = None
@@ -154,7 +150,13 @@ class Receiver:
                 await self._copy(primary, replication_state, bookmark)
             else:
                 await self._follow(primary, bookmark, replication_state.secondary_id)
+        except forks.Forked:
+            await self._stop_at_fork(replication_state)
+            return IDLE_S
         except PrimaryError as trouble:
+            if self.forked:
+                await self._stop_at_fork(replication_state)
+                return IDLE_S
             if str(trouble) != self.progress.trouble:
                 _log.warning("primary_trouble", message=str(trouble))
             self.progress.trouble = str(trouble)
@@ -205,6 +207,12 @@ class Receiver:
         return bookmark if bookmark is not None and bookmark.restored_at == self._raft.state.restored_at else None
 
     @property
+    def forked(self) -> bool:
+        """Whether this secondary has stopped because its primary lacks data that it has."""
+        bookmark = self.bookmark if self._state_tracker.secondary else None
+        return bookmark is not None and bookmark.forked
+
+    @property
     def state(self) -> StateMachine:
         """This node's state machine."""
         return self._raft.state
@@ -251,9 +259,23 @@ class Receiver:
             self.progress = Progress()
             await primary.close()
 
+    async def _stop_at_fork(self, replication_state: ReplicationState) -> None:
+        """Store the stop, because the primary's log will grow past this cluster's position and hide the fork."""
+        if self.progress.trouble != forks.STOPPED:
+            _log.error("replication_forked", message=forks.STOPPED)
+        self.progress.state, self.progress.trouble = "refused", forks.STOPPED
+        if (bookmark := self.bookmark) is not None and not bookmark.forked:
+            with suppress(StateChanged):
+                stopped = Put(BOOKMARK_KEY, encode(replace(bookmark, forked=True)))
+                self._seen = await self._propose(Batch(puts=(stopped,)))
+        if replication_state.mode is Mode.PERFORMANCE:
+            await self._roll_back_if_stalled()
+
     # The copy
 
     async def _copy(self, primary: RemotePrimary, replication_state: ReplicationState, before: Bookmark | None) -> None:
+        if self.forked:
+            raise forks.Forked
         self.progress.state = "copying"
         self._reached = 0  # it may be a revision of another primary
         before = before or Bookmark(epoch="", usable=True, restored_at=self._raft.state.restored_at)
@@ -301,6 +323,7 @@ class Receiver:
         """Commit the primary's stream of changes, prefetching the next part during each commit."""
         requested_s = self._runtime.monotonic()
         written_s = requested_s
+        self._segment = timelines.open_id(timelines.read(self._raft.state, timelines.RECEIVED_KEY))
         prefetch = asyncio.ensure_future(self._pull(primary, bookmark, name))
         try:
             while True:
@@ -314,14 +337,14 @@ class Receiver:
                 if self._raft.state.revision(BOOKMARK_KEY) != self._seen or not follows:
                     raise StateChanged  # a restore, another leader, or an operator who detached the primary
                 now_s = self._runtime.monotonic()
-                if pulled.unknown and pulled.at.lineage != bookmark.lineage:
-                    raise PrimaryError(primary.node, FailedPrecondition(_PRIMARY_LOST_WRITES))
                 if pulled.unknown:
+                    forks.check_feed(bookmark, pulled)
                     _log.warning("replication_too_far_behind", index=bookmark.index, head=pulled.head)
                     await self._require_copy(bookmark, pulled.at)
                     return
                 if pulled.extent != bookmark.extent:
                     _log.info("replication_filter_changed")
+                    bookmark = replace(bookmark, forked=False)
                     if pulled.filter_change is None or not bookmark.whole:
                         await self._require_copy(bookmark, pulled.at)
                     else:
@@ -338,12 +361,17 @@ class Receiver:
                     restored_at=pulled.at.restored_at,
                     lineage=pulled.at.lineage,
                     usable=bookmark.usable or pulled.at.index >= bookmark.whole_at,
+                    forked=False,
                 )
+                timeline = pulled.timeline if moved.whole and pulled.segment != self._segment else ()
+                if moved.whole:
+                    known = timeline or (pulled.segment and pulled.segment == self._segment)
+                    moved = replace(moved, traced=moved.revision if known else 0)
                 if moved.whole and moved.unsettled is not None:
                     moved = replace(moved, unsettled=None)
                 if moved.whole and moved.requests_since_ms is None:  # earlier writes were copied without IDs
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
-                settled = moved.requests_since_ms != bookmark.requests_since_ms
+                settled = moved.requests_since_ms != bookmark.requests_since_ms or bookmark.forked or bool(timeline)
                 raised = pulled.at.feature_level > self._raft.state.feature_level
                 must_commit = bool(pulled.changes) or now_s - written_s > BOOKMARK_INTERVAL_S or settled or raised
                 next_requested_s = now_s
@@ -351,7 +379,7 @@ class Receiver:
                     primary.turn()  # move the load off the primary's leader
                 prefetch = asyncio.ensure_future(self._pull(primary, moved, name))
                 if must_commit:
-                    await self.commit(pulled.changes, pulled.at, moved)
+                    await self.commit(pulled.changes, pulled.at, moved, timeline)
                     written_s = now_s
                     if moved.whole and not bookmark.whole:
                         await self._forget_replaced()
@@ -394,6 +422,7 @@ class Receiver:
             bytes_max=PULL_BYTES,
             wait_ms=WAIT_MS,
             extent=bookmark.extent,
+            segment=self._segment,
         )
         return await primary.ask(wire.PULL, request, wire.Pulled, wait_s=WAIT_MS / 1000)
 
@@ -425,10 +454,12 @@ class Receiver:
 
     # Shared by the copy and the feed
 
-    async def commit(self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark) -> None:
+    async def commit(
+        self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark, timeline: Timeline = ()
+    ) -> None:
         """Commit changes from the primary together with the new position in its log (`bookmark`).
 
-        Raises StateChanged and the errors of `propose`.
+        timeline: the primary's, if it has changed. Raises StateChanged and the errors of `propose`.
         """
         level = FeatureLevel(position.feature_level)
         self.progress.primary_level = level
@@ -446,13 +477,16 @@ class Receiver:
                 await self._propose(Batch(puts=tuple(puts)))
         lowers = level < self._raft.state.feature_level and self._may_lower_level(bookmark, link)
         own = self._level_change(level) if lowers else Batch()
+        traced = (timelines.put(timelines.RECEIVED_KEY, timeline),) if timeline else ()
         self._seen = await self._propose(
             replace(
                 own,
-                puts=(*own.puts, Put(BOOKMARK_KEY, encode(bookmark))),
+                puts=(*own.puts, *traced, Put(BOOKMARK_KEY, encode(bookmark))),
                 replicated=Replicated(changes, position.revision, position.restored_at),
             )
         )
+        if timeline:
+            self._segment = timelines.open_id(timeline)
         if lowers:
             _log.info("feature_level_followed", feature_level=int(level))
 

@@ -78,6 +78,34 @@ class Epoch(msgspec.Struct, frozen=True, array_like=True):
     promotion: Promotion | None = None
 
 
+class Segment(msgspec.Struct, frozen=True, array_like=True):
+    """The part of a primary's log that one leader wrote in one epoch (`timelines.py`)."""
+
+    id: str
+    """Random, because a cluster whose disks went back uses its Raft terms again."""
+    start: int
+    """A revision below that of the segment's first write."""
+    end: int | None = None
+    """The last revision; None while the segment is being written."""
+    term: int = 0
+    ahead: int = 0
+    """The offset of revisions from log indexes at the start."""
+    rebuilt: bool = False
+    """Whether this is the empty segment that marks the restore of another cluster's snapshot."""
+
+
+Timeline = tuple[Segment, ...]
+
+
+class Divergence(msgspec.Struct, frozen=True):
+    """The result of comparing this cluster's timeline with another cluster's."""
+
+    after: int | None = None
+    """The other cluster may lack the records with a higher revision; None if it is not known to lack any."""
+    shared: Timeline = ()
+    """The part of this cluster's timeline that the other is known to have."""
+
+
 class Site(msgspec.Struct, frozen=True, kw_only=True):
     """The identity and addresses of a cluster.
 
@@ -186,6 +214,7 @@ class Superseded(msgspec.Struct, frozen=True, kw_only=True):
     epochs: tuple[Epoch, ...]
     after: int
     mode: Mode = Mode.DR
+    divergence: Divergence = Divergence()
 
 
 class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
@@ -320,7 +349,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     revision: the primary's revision at that entry.
     restored_at: the revision of the secondary's last snapshot restore. Another restore invalidates the bookmark.
     whole_at: the index from which the data is consistent again after a full copy.
-    lineage: the ids of the primary's recoveries from quorum loss.
+    lineage: the ids of the primary's recoveries from quorum loss, and of its last rebuild.
     copying: whether a full copy is in progress.
     usable: whether the data has ever been consistent. If so, a copy saves the records that it replaces (`undo.py`).
     back: the epoch, revision and `restored_at` of the state that undoing the copy restores.
@@ -346,6 +375,10 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     requests_since_ms: int | None = None
     back_requests_since_ms: int | None = None
     unsettled: tuple[KeyRange, ...] | None = None
+    traced: int = 0
+    """The revision up to which the stored timeline of the primary describes the consistent data; 0 if it does not."""
+    forked: bool = False
+    """Whether the primary was found to lack this position. No copy starts until an operator has decided."""
 
     @property
     def whole(self) -> bool:

@@ -14,7 +14,7 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.peer.tls import fingerprints
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Outcome
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import epochs, reapply, wire
+from holdfast.cluster.replication import epochs, reapply, timelines, wire
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
@@ -28,6 +28,7 @@ from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
+from holdfast.cluster.replication.timeline_writer import TimelineWriter
 from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY, decode_config
@@ -69,7 +70,8 @@ class Replication:
         self.state_tracker = ReplicationStateTracker(raft, self._changed)
         self.total = ReplicatedTotal(raft)
         self.canaries = Canaries(raft, self.state_tracker, runtime)
-        self.source = Source(raft, self.state_tracker, self.canaries, self.total, self.site, runtime)
+        self._timeline = TimelineWriter(raft, self.state_tracker, runtime)
+        self.source = Source(raft, self.state_tracker, self.canaries, self.total, self._timeline, self.site, runtime)
         self.fence = Fence(self.state_tracker, self.source, runtime)
         self.receiver = Receiver(raft, network, self.state_tracker, self.total, runtime)
         self.reporter = Reporter(
@@ -80,6 +82,7 @@ class Replication:
             "replication": self.receiver.step,
             "replication reports": self.reporter.step,
             "replication canaries": self.canaries.step,
+            "replication timeline": self._timeline.step,
         }
         self._loops = [
             LeaderLoop(name, step, runtime=runtime, on_failure=on_failure, rest=self.receiver.rest())
@@ -109,6 +112,7 @@ class Replication:
     def start(self) -> None:
         """Start replication, after consensus has started. Raises Corruption."""
         self._raft.on_replaced(lambda _keys: self._replaced())
+        self._raft.on_role_change(lambda _status: self._timeline.note_start())
         self._raft.on_role_change(lambda _status: self.receiver.wake())
         self.total.start()
         self.state_tracker.start()
@@ -235,6 +239,7 @@ class Replication:
                 self.source.end()
         self._raft.amend = None if after is None else self._deletions.add_to
         self._trust(after)
+        self._timeline.note_start()
         self.receiver.wake()
         self._on_change()
 
@@ -256,6 +261,8 @@ class Replication:
 
     async def _reported(self, reported: wire.Reported) -> None:
         """Handle the primary's response to this secondary's status report."""
+        if self.receiver.forked:
+            return  # the primary's settings and its list of secondaries may be as old as its data
         await self.transitions.apply_primary_report(reported)
         self._siblings_reached = (
             reported.replicated
@@ -311,7 +318,7 @@ class Replication:
         if heard is not None and any(entry.id == replication_state.epoch.id for entry in heard.report.epochs):
             return True
         history = epochs.for_announcement(replication_state.epochs)
-        message = wire.Supersede(epochs=history, site=self.site(), secondary=target.id, mode=target.mode)
+        message = wire.Supersede(history, self.site(), target.id, target.mode, timelines.own(self._raft.state))
         remote = RemotePrimary(self._network, target.site, self._runtime.rng)
         try:
             for node in remote.nodes:
@@ -380,7 +387,9 @@ class Replication:
         if status.leader_id != status.node_id or not status.ready:
             raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         self._check_known(caller, message.site)
-        await self.transitions.superseded(message.site, message.epochs, message.secondary, message.mode)
+        await self.transitions.superseded(
+            message.site, message.epochs, message.secondary, message.mode, message.timeline
+        )
         return wire.encode(wire.Accepted())
 
     def _check_known(self, caller: str, site: Site) -> None:

@@ -89,8 +89,8 @@ class Reporter:
             return EVERY_S
         if now_s >= self._silent_until_s:
             bookmark, progress = self._receiver.current, self._receiver.progress
-            if bookmark is not None and not bookmark.whole:
-                bookmark = None  # a promotion would roll back to an earlier position
+            if bookmark is not None and (bookmark.forked or not bookmark.whole):
+                bookmark = None  # it is not in the primary's log, or a promotion would roll back to an earlier position
             heirs = () if current is replication_state else tuple(one.site for one in current.secondaries)
             report = wire.Report(
                 secondary=replication_state.secondary_id,

@@ -13,7 +13,7 @@ from holdfast.cluster.peer.tls import fingerprints
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.cluster.raft.entries import Entry
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import wire
+from holdfast.cluster.replication import timelines, wire
 from holdfast.cluster.replication.backlog import Backlog, BacklogPart, InconsistentState
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
@@ -21,6 +21,7 @@ from holdfast.cluster.replication.extent import Extent, extent_of
 from holdfast.cluster.replication.ranges import Range, Stored, ranges
 from holdfast.cluster.replication.records import ReplicationState, Secondary, Site, reserve_filters
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
+from holdfast.cluster.replication.timeline_writer import TimelineWriter
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import retained_keyrings
 from holdfast.cluster.seal.records import KEYRING_KEY
@@ -71,6 +72,7 @@ class Source:
         state_tracker: ReplicationStateTracker,
         canaries: Canaries,
         total: ReplicatedTotal,
+        timeline_writer: TimelineWriter,
         site: Callable[[], Site],
         runtime: Runtime,
     ) -> None:
@@ -78,6 +80,7 @@ class Source:
         self._state_tracker = state_tracker
         self._canaries = canaries
         self._all = total
+        self._timeline_writer = timeline_writer
         self._site = site
         self._runtime = runtime
         self._backlog: Backlog | None = None
@@ -135,6 +138,7 @@ class Source:
         if part is not None:
             self._answered_s[request.secondary] = self._runtime.monotonic()
             at = replace(at, index=part.at.index, digest=part.at.digest, revision=part.at.index + part.ahead)
+        segment = self._timeline_writer.current_id
         return self._sent(
             wire.Pulled(
                 changes=() if part is None else part.changes,
@@ -145,6 +149,8 @@ class Source:
                 extent=extent.name,
                 sent_ms=self._runtime.now_ms(),
                 filter_change=self._filter_change(request, caller, extent),
+                segment=segment,
+                timeline=self._timeline_writer.timeline if segment and request.segment not in (None, segment) else (),
             )
         )
 
@@ -212,6 +218,8 @@ class Source:
                 retained_next=cursor,
                 leads=self._leads,
                 extent=extent.name,
+                segment=self._timeline_writer.current_id,
+                timeline=self._timeline_writer.timeline,
             )
         )
 
@@ -331,9 +339,8 @@ class Source:
 
     def _place(self, index: int, digest: bytes) -> wire.LogPosition:
         state = self._raft.state
-        return wire.LogPosition(
-            index, digest, index + state.ahead, state.restored_at, self._raft.lineage, state.feature_level
-        )
+        lineage = self._raft.lineage + timelines.last_rebuild(self._timeline_writer.timeline)
+        return wire.LogPosition(index, digest, index + state.ahead, state.restored_at, lineage, state.feature_level)
 
     @property
     def _leads(self) -> bool:

@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import epochs, undo, unsent, wire
+from holdfast.cluster.replication import epochs, timelines, undo, unsent, wire
 from holdfast.cluster.replication.epochs import EpochRelation, Fork
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.fencing import promotion_delay_s
@@ -19,6 +19,7 @@ from holdfast.cluster.replication.records import (
     REPLICATION_STATE_KEY,
     Bookmark,
     ConsistentPoint,
+    Divergence,
     Epoch,
     Mode,
     Promotion,
@@ -27,6 +28,7 @@ from holdfast.cluster.replication.records import (
     Secondary,
     Site,
     Superseded,
+    Timeline,
     encode,
     reserve_filters,
 )
@@ -110,8 +112,10 @@ class Transitions(Secondaries):
             revision=state.last_revision,
             restored_at=state.restored_at,
             requests_since_ms=replication_state.requests_since_ms,
+            traced=state.last_revision,
         )
-        return await self._store(replication_state, replace(fence, puts=(*fence.puts, Put(BOOKMARK_KEY, encode(here)))))
+        position = Put(BOOKMARK_KEY, encode(here)), timelines.put(timelines.RECEIVED_KEY, timelines.own(state))
+        return await self._store(replication_state, replace(fence, puts=(*fence.puts, *position)))
 
     # Secondary
 
@@ -123,6 +127,7 @@ class Transitions(Secondaries):
         adopt_keys: Callable[[], Awaitable[Batch]] | None = None,
         mode: Mode = Mode.DR,
         upstream: ReplicationState | None = None,
+        timeline: Timeline = (),
     ) -> ReplicationState:
         """Become a secondary of the cluster `site`, whose data replaces this cluster's.
 
@@ -133,6 +138,7 @@ class Transitions(Secondaries):
         name: this cluster's secondary ID at the new primary.
         adopt_keys: returns the batch that adopts the primary's keys, given the current state.
         upstream: set if the primary is itself a performance secondary.
+        timeline: the new primary's.
         """
         async with self._promotion:
             keys_differ = adopt_keys is not None and bool((await adopt_keys()).puts)
@@ -141,14 +147,27 @@ class Transitions(Secondaries):
                     "the new primary has different keys, so this cluster's DR secondaries cannot follow:"
                     " disable dr/primary here first, and activate them again afterwards"
                 )
+            shared: Timeline = ()
             if (part := self._state_tracker.following) is not None:
                 await self._detach()
-                await self._retain_before_following(part, known, mode)
+                if epochs.are_related(part.epochs, [epoch.id for epoch in known]):
+                    divergence = self._divergence(part, known, timeline)
+                    await self._retain_before_following(part, known, mode, divergence)
+                    shared = divergence.shared
             if adopt_keys is None or not keys_differ:
-                return await self._follow(site, known, name, Batch(), mode, upstream)
+                return await self._follow(site, known, name, Batch(), mode, upstream, shared)
             # A write between the scan and the batch would be undone, or remain under keys that nobody has any more.
             async with self._raft.exclusive(timeout_s=COMMIT_S):
-                return await self._follow(site, known, name, await adopt_keys(), mode, upstream)
+                return await self._follow(site, known, name, await adopt_keys(), mode, upstream, ())
+
+    def _divergence(self, part: ReplicationState, known: Sequence[Epoch], timeline: Timeline) -> Divergence:
+        """Compare the timeline of this cluster's data with that of a cluster that it is about to follow."""
+        state, leads = self._raft.state, part.role is Role.PRIMARY
+        ours = timelines.own(state) if leads else timelines.received(state, self._receiver.bookmark)
+        divergence = timelines.compare(ours, timeline, same_epoch=part.epoch.id == known[-1].id)
+        if not leads and self._receiver.forked and not divergence.shared and part.epoch.id == known[-1].id:
+            return Divergence(after=0)
+        return divergence
 
     def _keeps_replicas(self, mode: Mode) -> bool:
         """Whether this cluster remains a primary to its DR secondaries when it follows another cluster."""
@@ -165,6 +184,7 @@ class Transitions(Secondaries):
         taken_over: Batch,
         mode: Mode,
         upstream: ReplicationState | None,
+        shared: Timeline,
     ) -> ReplicationState:
         replication_state = ReplicationState(
             role=Role.SECONDARY,
@@ -188,7 +208,12 @@ class Transitions(Secondaries):
         restored_at = self._raft.state.restored_at
         bookmark = self._receiver.bookmark if self._state_tracker.secondary else None
         usable = not taken_over.puts and (bookmark is None or bookmark.usable)
-        puts[BOOKMARK_KEY] = Put(BOOKMARK_KEY, encode(Bookmark(epoch="", usable=usable, restored_at=restored_at)))
+        traced = (shared[-1].end or 0) if shared else 0  # the rest has been retained
+        start = Bookmark(epoch="", usable=usable, restored_at=restored_at, traced=traced)
+        puts[BOOKMARK_KEY] = Put(BOOKMARK_KEY, encode(start))
+        puts[timelines.RECEIVED_KEY] = timelines.put(timelines.RECEIVED_KEY, shared)
+        if replication_state.role is Role.SECONDARY:
+            puts[timelines.OWN_KEY] = timelines.put(timelines.OWN_KEY, ())
         final_puts = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
         return await self._store(replication_state, Batch(puts=final_puts, deletes=taken_over.deletes))
 
@@ -301,7 +326,9 @@ class Transitions(Secondaries):
         promoted = self._with_fence(promoted, part.stop_writes_after_s or replication_state.stop_writes_after_s)
         state = self._raft.state
         above = Replicated((), state.last_revision + EPOCH_REVISIONS, state.restored_at)
-        stored = await self._store(promoted, Batch(deletes=(BOOKMARK_KEY,), replicated=above))
+        timeline = timelines.promoted(timelines.own(state), timelines.received(state, self._receiver.bookmark))
+        continued = (timelines.put(timelines.OWN_KEY, timeline),)
+        stored = await self._store(promoted, Batch(puts=continued, deletes=(BOOKMARK_KEY,), replicated=above))
         self._reporter.resume()
         _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
@@ -370,7 +397,9 @@ class Transitions(Secondaries):
 
     # Superseded
 
-    async def superseded(self, site: Site, theirs: Sequence[Epoch], name: str, mode: Mode = Mode.DR) -> None:
+    async def superseded(
+        self, site: Site, theirs: Sequence[Epoch], name: str, mode: Mode = Mode.DR, timeline: Timeline = ()
+    ) -> None:
         """Stop accepting writes because another cluster was promoted in place of this one.
 
         This cluster saves its unreplicated changes, and then becomes that cluster's secondary. Raise FailedPrecondition
@@ -388,12 +417,14 @@ class Transitions(Secondaries):
                 "the two clusters were promoted independently: decide which has the authoritative data, and"
                 " demote the other"
             )
-        after = epochs.began_after(part.epoch.id, theirs)
+        after, divergence = epochs.began_after(part.epoch.id, theirs), self._divergence(part, theirs, timeline)
         ended = ReplicationState(
             role=Role.SECONDARY,
             mode=mode,
             epochs=part.epochs,
-            superseded=Superseded(site=site, secondary_id=name, epochs=tuple(theirs), after=after, mode=mode),
+            superseded=Superseded(
+                site=site, secondary_id=name, epochs=tuple(theirs), after=after, mode=mode, divergence=divergence
+            ),
             secondaries=part.own_replicas() if mode is Mode.PERFORMANCE else (),
             stop_writes_after_s=part.stop_writes_after_s,
             upstream=part.upstream,
@@ -411,12 +442,16 @@ class Transitions(Secondaries):
             if part is None or (pending := part.superseded) is None:
                 return
             await self._roll_back()
-            await self._retain_before_following(part, pending.epochs, pending.mode)
-            await self._follow(pending.site, pending.epochs, pending.secondary_id, Batch(), pending.mode, part.upstream)
+            await self._retain_before_following(part, pending.epochs, pending.mode, pending.divergence)
+            name, shared = pending.secondary_id, pending.divergence.shared
+            await self._follow(pending.site, pending.epochs, name, Batch(), pending.mode, part.upstream, shared)
 
-    async def _retain_before_following(self, part: ReplicationState, theirs: Sequence[Epoch], mode: Mode) -> None:
+    async def _retain_before_following(
+        self, part: ReplicationState, theirs: Sequence[Epoch], mode: Mode, divergence: Divergence
+    ) -> None:
         end = None if part.upstream is None else FIRST_KEYS[Mode.PERFORMANCE]  # the shared data is with its primary
-        await self._retain(part.epoch, epochs.find_fork(part.epochs, theirs, mode), FIRST_KEYS[mode], end)
+        fork = epochs.with_divergence(epochs.find_fork(part.epochs, theirs, mode), divergence, theirs)
+        await self._retain(part.epoch, fork, FIRST_KEYS[mode], end)
 
     async def _retain(self, epoch: Epoch, fork: Fork | None, first: bytes, end: bytes | None) -> None:
         """Save the data between two keys that the promoted cluster never received, so that an operator

@@ -77,6 +77,8 @@ async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Call
         restored_at=held.restored_at,
         usable=True,
         requests_since_ms=held.requests_since_ms,
+        traced=bookmark.traced,
+        forked=bookmark.forked,
     )
     replicated = Replicated((), state.last_revision, held.restored_at)
     await commit(Batch(puts=(Put(BOOKMARK_KEY, encode(restored)),), replicated=replicated))

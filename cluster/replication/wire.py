@@ -19,6 +19,7 @@ from holdfast.cluster.replication.records import (
     ReplicationState,
     Secondary,
     Site,
+    Timeline,
 )
 from holdfast.storage.batch import Batch, Change
 from holdfast.storage.decoding import decode_message
@@ -38,7 +39,7 @@ class LogPosition(msgspec.Struct, frozen=True, array_like=True):
     """A position in the primary's log, with the revision at that position.
 
     restored_at: as in ConsensusStatus.
-    lineage: identifies the primary's recoveries from a lost quorum.
+    lineage: identifies the primary's recoveries from a lost quorum, and its last rebuild.
     feature_level: the primary's, which its secondaries follow.
     """
 
@@ -74,6 +75,8 @@ class Pull(SecondaryRequest, frozen=True):
     bytes_max: Count
     wait_ms: Count
     extent: bytes | None = None
+    segment: str | None = None
+    """The ID of the last segment of the primary's timeline that the secondary stores; None from 0.3.0."""
 
 
 class FilterChange(msgspec.Struct, frozen=True):
@@ -107,6 +110,10 @@ class Pulled(msgspec.Struct, frozen=True):
     extent: bytes = b""
     sent_ms: int = 0
     filter_change: FilterChange | None = None
+    segment: str = ""
+    """The ID of the node's current segment; empty if its leader has not recorded one."""
+    timeline: Timeline = ()
+    """The primary's timeline, if the request names another segment than the current one."""
 
 
 class Compare(SecondaryRequest, frozen=True):
@@ -145,6 +152,9 @@ class Compared(msgspec.Struct, frozen=True):
     extent: bytes = b""
     retained: tuple[bytes, ...] = ()
     retained_next: bytes | None = None
+    segment: str = ""
+    """As in Pulled."""
+    timeline: Timeline = ()
 
 
 class Read(SecondaryRequest, frozen=True):
@@ -255,6 +265,7 @@ class Supersede(msgspec.Struct, frozen=True):
     site: Site
     secondary: str
     mode: Mode = Mode.DR
+    timeline: Timeline = ()
 
 
 class Accepted(msgspec.Struct, frozen=True):

@@ -7,6 +7,7 @@ changes before that.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -18,7 +19,8 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.quorum import is_majority
 from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
 from holdfast.cluster.replication import records as replication_records
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState
+from holdfast.cluster.replication import timelines
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState, Timeline
 from holdfast.cluster.replication.restored_state import revoked_sites, without_revoked
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
 from holdfast.cluster.seal.retained_keyrings import MARKER_KEY, is_retained_keyring
@@ -56,6 +58,7 @@ class Head(msgspec.Struct, frozen=True):
     keyring: bytes
     retained: tuple[bytes, ...] = ()
     replication: ReplicationState | None = None
+    timeline: Timeline = ()
 
 
 class Restorer:
@@ -136,13 +139,25 @@ class Restorer:
         secondary.
         """
         unchanged = Precondition(REPLICATION_STATE_KEY, self._raft.state.revision(REPLICATION_STATE_KEY))
-        overrides = self._surviving_revocations(head)
+        overrides = (*self._surviving_revocations(head), *self._timeline_after(head))
         return msgspec.structs.replace(
             restoration,
             preconditions=(*restoration.preconditions, unchanged),
             overrides=overrides,
             format=FORMAT_WITH_OVERRIDES if overrides else restoration.format,
         )
+
+    def _timeline_after(self, head: Head) -> tuple[Put, ...]:
+        """Return the record that tells secondaries whether a forced restore continues the log that they follow."""
+        state = self._raft.state
+        seal, own = state.values([SEAL_KEY, timelines.OWN_KEY])
+        if seal is None or head.replication is None or level_of(seal) < FeatureLevel.V0_3:
+            return ()
+        if decode_config(seal).cluster_id == head.metadata.cluster_id:
+            return () if own is None else (Put(timelines.OWN_KEY, own),)
+        marker_id = hashlib.sha256(seal + state.applied.digest).hexdigest()[:16]
+        timeline = timelines.rebuilt(head.timeline, snapshot_index=head.metadata.index, marker_id=marker_id)
+        return (timelines.put(timelines.OWN_KEY, timeline),)
 
     def _surviving_revocations(self, head: Head) -> tuple[Put, ...]:
         """Return the records that keep revoked secondaries revoked after a forced restore of this cluster's own
@@ -229,12 +244,13 @@ def read_head(path: Path) -> Head:
         config = decode_config(records[SEAL_KEY])
         stored = records.get(REPLICATION_STATE_KEY)
         replication = None if stored is None else replication_records.decode(stored, ReplicationState)
+        timeline = timelines.decode(records.get(timelines.OWN_KEY))
     except Fatal as error:
         raise SnapshotDamaged(f"the snapshot's seal cannot be used: {error.message}") from None
     if config.cluster_id != reader.metadata.cluster_id:
         raise SnapshotDamaged("the snapshot's metadata and its seal name different clusters: use another snapshot")
     retained = tuple(value for key, value in records.items() if is_retained_keyring(key))
-    return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained, replication)
+    return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained, replication, timeline)
 
 
 def _voters(status: ConsensusStatus) -> Sequence[str]:

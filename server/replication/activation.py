@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.peer.tls import certificates
-from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Site
+from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Site, Timeline
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
 from holdfast.common.tls import client_context
@@ -48,6 +48,8 @@ class ActivationRequest(Redacted, frozen=True):
     site: Site
     mode: Mode = Mode.DR
     supported_level: int = FeatureLevel.V0_2.value
+    required_epochs: tuple[str, ...] = ()
+    """If not empty, the primary must have one of these epochs, or else leave the token unused."""
 
 
 class ActivationResponse(msgspec.Struct, frozen=True):
@@ -67,6 +69,7 @@ class ActivationResponse(msgspec.Struct, frozen=True):
     secondary_id: str
     upstream: ReplicationState | None = None
     exported_keys: bytes = b""
+    timeline: Timeline = ()
 
     def __repr__(self) -> str:
         return f"<ActivationResponse to {self.secondary_id}>"

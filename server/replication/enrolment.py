@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import binascii
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import msgspec
@@ -14,8 +14,9 @@ import structlog
 from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication import epochs, timelines
 from holdfast.cluster.replication.key_adoption import key_adoption_batch
-from holdfast.cluster.replication.records import Mode, ReplicationState, Secondary
+from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Secondary
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.source import check_secondary_level
 from holdfast.cluster.runtime import Runtime
@@ -88,6 +89,8 @@ class Enrolment:
         certificates(activation_request.site.authority.encode())  # an invalid CA would break the whole trust bundle
         check_secondary_level(activation_request.supported_level, self._raft.state.feature_level)
         _ = self._seal.barrier  # raises Sealed before the token is consumed
+        if (current := self._replication.state_tracker.current) is not None:
+            _check_related(current.epochs, activation_request.required_epochs, activation_request.site.name)
         admit = self._replication.transitions.admit
         secondary = await admit(
             activation_request.secret,
@@ -112,7 +115,14 @@ class Enrolment:
         exported = self._seal.with_root_key(lambda key: keyring.export_keys(key, self._runtime.random_bytes))
         stored = split_link(record.value)[1]
         response = ActivationResponse(
-            root_key, stored, replication_state.epochs, site, secondary.id, replication_state.upstream, exported
+            root_key,
+            stored,
+            replication_state.epochs,
+            site,
+            secondary.id,
+            replication_state.upstream,
+            exported,
+            timelines.own(self._raft.state),
         )
         return secondary, activation.pack(response)
 
@@ -129,9 +139,13 @@ class Enrolment:
         )
         return base64.b64encode(pending.request.public_key).decode()
 
-    async def follow(self, token: SecondaryToken, mode: Mode, address: str = "") -> ReplicationState:
-        """Redeem the token, adopt the primary's keys and become its secondary. address: overrides the token's API
-        addresses.
+    async def follow(
+        self, token: SecondaryToken, mode: Mode, address: str = "", *, required_epochs: tuple[str, ...] = ()
+    ) -> ReplicationState:
+        """Redeem the token, adopt the primary's keys and become its secondary.
+
+        address: overrides the token's API addresses.
+        required_epochs: if not empty, raise FailedPrecondition unless the primary has one of these epochs.
         """
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))
@@ -144,7 +158,7 @@ class Enrolment:
             random_bytes=self._runtime.random_bytes,
             private_key=private_key,
         )
-        request = ActivationRequest(token.secret, pending.request, site, mode, supported_level)
+        request = ActivationRequest(token.secret, pending.request, site, mode, supported_level, required_epochs)
 
         def report_problem(problem: str) -> None:
             _log.warning("primary_not_reached", message=problem)
@@ -163,8 +177,15 @@ class Enrolment:
         )
         transitions = self._replication.transitions
         try:
+            _check_related(response.epochs, required_epochs, site.name)  # release 0.3.0 does not check
             replication_state = await transitions.follow(
-                response.site, response.epochs, response.secondary_id, adopt_keys, mode, response.upstream
+                response.site,
+                response.epochs,
+                response.secondary_id,
+                adopt_keys,
+                mode,
+                response.upstream,
+                response.timeline,
             )
         except (OutcomeUnknown, Fatal):
             raise
@@ -175,6 +196,15 @@ class Enrolment:
             ) from None
         await self._seal.refresh()
         return replication_state
+
+
+def _check_related(history: Sequence[Epoch], required_epochs: Sequence[str], secondary_name: str) -> None:
+    if required_epochs and not epochs.are_related(history, required_epochs):
+        raise FailedPrecondition(
+            "the new primary has no replication history in common with the secondary, so its data would replace all of"
+            " the secondary's secrets. To keep them, promote the secondary instead. To replace them, set confirm to"
+            f" the secondary's name, {secondary_name!r}"
+        )
 
 
 def _decode_public_key(public_key: str) -> bytes:

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from holdfast.cluster.raft.consensus import ConsensusStatus
-from holdfast.cluster.replication import unsent
+from holdfast.cluster.replication import forks, unsent
 from holdfast.cluster.replication.records import Mode, ReplicationState, Role, Secondary, Site
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
@@ -129,7 +129,7 @@ def _secondary(replication: Replication, replication_state: ReplicationState, ru
     elif primary is None:
         activity = "waiting for a primary"
     else:
-        activity = progress.state
+        activity = "refused" if receiver.forked else progress.state
     addresses = _addresses(primary)
     contact = rfc3339_of(runtime.wall_clock() - (runtime.monotonic() - progress.heard_s)) if heard else None
     return {
@@ -150,7 +150,8 @@ def _secondary(replication: Replication, replication_state: ReplicationState, ru
         if primary is None
         else {"cluster_id": primary.cluster_id, "cluster_name": primary.name, "nodes": dict(primary.nodes)},
         "connection_state": "ready" if heard and not progress.trouble else "transient-failure",
-        "trouble": progress.trouble,
+        "trouble": forks.STOPPED if activity == "refused" and receiver.forked else progress.trouble,
+        "forked": receiver.forked,
         "last_remote_index": progress.head,
         "last_remote_wal": index,
         "last_index": index,

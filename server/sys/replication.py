@@ -74,7 +74,11 @@ _UPDATE = _PRIMARY | {
         default=None,
         secret=True,
         bytes_max=32_768,
-    )
+    ),
+    "confirm": Text(
+        "This cluster's name, to confirm that its secrets will be replaced. Required if the new primary is unrelated.",
+        default="",
+    ),
 }
 _ENABLE = _PRIMARY | {
     "token": Text("A secondary token from the primary.", required=True, secret=True, bytes_max=32_768),
@@ -421,8 +425,19 @@ class ReplicationPaths:
                 return True
         return False
 
+    async def _epochs_of_secrets(self) -> tuple[str, ...]:
+        """Return the IDs of a secondary's epochs, unless it has no secrets to lose."""
+        following, bookmark = self._replication.state_tracker.following, self._replication.receiver.bookmark
+        if following is None or (bookmark is not None and not bookmark.usable):
+            return ()
+        if self._replication.state_tracker.whole and not await self._holds_secrets():
+            return ()
+        return tuple(epoch.id for epoch in following.epochs)
+
     async def _take(self, ctx: ActionContext, token: SecondaryToken, mode: Mode) -> Response:
-        replication_state = await self._enrolment.follow(token, mode, ctx.data["primary_api_addr"])
+        required = () if ctx.data["confirm"] == self._replication.site().name else await self._epochs_of_secrets()
+        address = ctx.data["primary_api_addr"]
+        replication_state = await self._enrolment.follow(token, mode, address, required_epochs=required)
         return self._changed("following", replication_state, mode)
 
     async def _public_key(self, ctx: ActionContext) -> Response:

@@ -156,7 +156,7 @@ MUTANTS = (
         "half_a_copy_is_reported",
         "the primary says that writes are copied which a promotion would lose",
         source("reporter"),
-        "            if bookmark is not None and not bookmark.whole:\n",
+        "            if bookmark is not None and (bookmark.forked or not bookmark.whole):\n",
         "            if False:\n",
         (copies("a_write_that_going_back_undid_takes_effect_when_it_is_sent_again"),),
     ),

@@ -15,6 +15,7 @@ from support.two_clusters import ReplicatingCluster, World, until
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication import timelines
 from holdfast.cluster.replication.heirs import check_dr_secondaries_current
 from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Mode
@@ -120,7 +121,8 @@ class KeyedCluster(ReplicatingCluster):
         )
         standing = giving.state_tracker.current
         assert standing is not None
-        await taking.transitions.follow(giving.site(), standing.epochs, admitted.id, keys, mode, standing.upstream)
+        site, timeline = giving.site(), timelines.own(primary.raft.state)
+        await taking.transitions.follow(site, standing.epochs, admitted.id, keys, mode, standing.upstream, timeline)
         await self.seal.refresh()
         await self.catch_up(primary)
 

@@ -15,6 +15,7 @@ from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.restore import Restoration, fill
+from holdfast.cluster.replication import timelines
 from holdfast.cluster.replication.records import Mode, Role
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
@@ -227,7 +228,8 @@ async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mod
     standing = of_primary.state_tracker.current
     assert standing is not None
     site, upstream = of_primary.site(), standing.upstream
-    await taking.transitions.follow(site, standing.epochs, admitted.id, None, mode, upstream)
+    timeline = timelines.own(of_primary.receiver.state)
+    await taking.transitions.follow(site, standing.epochs, admitted.id, None, mode, upstream, timeline)
 
 
 async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:

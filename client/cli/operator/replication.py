@@ -23,6 +23,12 @@ _performance = click.option(
     help="Use performance replication, whose secondaries serve requests with their own tokens, instead of disaster"
     " recovery (DR).",
 )
+_confirm = click.option(
+    "--confirm",
+    default="",
+    metavar="CLUSTER",
+    help="This cluster's name, to confirm replacing the secrets that it holds.",
+)
 _operation_token = click.option(
     "--dr-operation-token",
     default="",
@@ -132,12 +138,7 @@ def stop_writes_after(app: App, duration: str) -> None:
 @replication.command("enable-secondary", context_settings=SETTINGS)
 @click.argument("secondary_token", metavar="[TOKEN]", required=False)
 @_performance
-@click.option(
-    "--confirm",
-    default="",
-    metavar="CLUSTER",
-    help="This cluster's name, to confirm replacing the secrets that it holds.",
-)
+@_confirm
 @pass_app
 def enable_secondary(app: App, secondary_token: str | None, performance: bool, confirm: str) -> None:  # noqa: FBT001
     """Enable this cluster as a replication secondary.
@@ -213,18 +214,24 @@ def demote(app: App, performance: bool, yes: bool) -> None:  # noqa: FBT001
 @click.argument("secondary_token", metavar="[TOKEN]", required=False)
 @_performance
 @_operation_token
+@_confirm
 @pass_app
-def update_primary(app: App, secondary_token: str | None, performance: bool, dr_operation_token: str) -> None:  # noqa: FBT001
+def update_primary(
+    app: App, secondary_token: str | None, *, performance: bool, dr_operation_token: str, confirm: str
+) -> None:
     """Point this secondary at a different primary.
 
-    TOKEN is the new primary's activation token. Only the differences are transferred.
+    TOKEN is the new primary's activation token. Changes that the new primary lacks are retained as unsent changes. An
+    unrelated primary replaces all of this cluster's data, which needs -confirm.
 
     \b
     Example:
       holdfast operator replication update-primary -dr-operation-token=hfo.… - < token.txt
     """
     piped = (secondary_token, dr_operation_token).count("-")
-    parameters = {"token": _secondary_token(secondary_token, line=piped > 1)}
+    parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | (
+        {"confirm": confirm} if confirm else {}
+    )
     _change(
         app,
         "secondary/update-primary",
@@ -342,7 +349,7 @@ def _secondary(state: Mapping[str, Any]) -> dict[str, object]:
     primary, problems = state["primary"], state.get("problems", ["a copy is incomplete"])  # 0.2.0 names none
     facts: dict[str, object] = {
         "Primary": "none" if primary is None else primary["cluster_name"],
-        "State": state["activity"],
+        "State": "stopped: the primary lacks data that this cluster has" if state.get("forked") else state["activity"],
         "Behind": _lag(state),
         "Can Be Promoted": "yes" if state["whole"] else f"not yet: {'; '.join(problems)}",
         "Last Contact": state["last_contact"] or "never",

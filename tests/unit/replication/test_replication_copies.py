@@ -143,9 +143,9 @@ async def test_a_write_that_going_back_undid_takes_effect_when_it_is_sent_again(
         receiver, reporter, undone = (await b.leading()).receiver, (await b.leading()).reporter, []
         inner = receiver.commit
 
-        async def commit(changes: Any, position: wire.LogPosition, bookmark: Bookmark) -> None:
+        async def commit(changes: Any, position: wire.LogPosition, bookmark: Bookmark, *more: Any) -> None:
             changes = tuple(changes)
-            await inner(changes, position, bookmark)
+            await inner(changes, position, bookmark, *more)
             if not bookmark.whole and (requests := [change.request for change in changes if change.request]):
                 await reporter.step()
                 a.world.cut = {frozenset("AB")}

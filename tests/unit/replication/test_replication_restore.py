@@ -1,62 +1,24 @@
 """Restores and feature levels in clusters that replicate. Virtual time."""
 
 import asyncio
-import hashlib
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from support.connected_clusters import primary_and_secondary
 from support.keyed_clusters import KeyedCluster, keyed_clusters
-from support.snapshot_files import file_of
+from support.keyed_restores import force_restore, save
 from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver
 from holdfast.cluster.replication.records import Filter, Mode, ReplicationState
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
-from holdfast.cluster.snapshot.distribution import Distribution
-from holdfast.cluster.snapshot.restore import Restorer
-from holdfast.cluster.snapshot.spool import Spool
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unavailable
 from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 from holdfast.storage.keys import frame
-
-T = TypeVar("T")
-
-
-class InlineDistribution(Distribution):
-    """Uses no thread, because virtual time would not wait for it."""
-
-    async def work(self, job: Callable[[], T]) -> T:
-        return job()
-
-
-class NoPeers:
-    def serve(self, name: str, handler: object) -> None:
-        """Ignore the handler: the cluster has one node."""
-
-
-async def save(cluster: KeyedCluster) -> bytes:
-    return file_of(await cluster.snapshot(), per_block=50, cluster_id=cluster.parts["a"].site().cluster_id)
-
-
-async def force_restore(cluster: KeyedCluster, file: bytes, folder: Path) -> None:
-    """Restore a file whose keys differ from the cluster's, and leave the cluster sealed."""
-    calls: Any = NoPeers()
-    distribution = InlineDistribution(cluster.raft, calls, Spool(folder), node_id="a", runtime=cluster.runtime("a"))
-    sha256 = hashlib.sha256(file).digest()
-    distribution.spool.path(sha256).write_bytes(file)
-    cluster.raft.on_replaced(lambda _keys_replaced: cluster.seal.seal("the keys were replaced"))
-    check_writes = cluster.parts["a"].fence.check_writes
-    restorer = Restorer(cluster.raft, cluster.raft, cluster.seal, distribution, node_id="a", check_writes=check_writes)
-    try:
-        assert (await restorer.restore(sha256, holder="a", force=True)).keys_replaced
-    finally:
-        await distribution.stop()
 
 
 async def set_level(cluster: KeyedCluster, level: FeatureLevel) -> None:
@@ -205,7 +167,7 @@ async def test_the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back(mon
 
         async def recording(self: receiver.Receiver, *arguments: Any) -> None:
             await commit(self, *arguments)
-            levels.add((arguments[-1].whole, self.state.feature_level))
+            levels.add((arguments[2].whole, self.state.feature_level))
 
         monkeypatch.setattr(receiver.Receiver, "commit", recording)
         paris.reconnect(london)
@@ -233,6 +195,6 @@ async def test_a_secondary_above_the_level_of_its_primary_writes_no_shared_data(
         await asyncio.sleep(2)
         with pytest.raises(Unavailable, match="feature-level raise"):
             await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
-        await set_level(primary.cluster, FeatureLevel.V0_3)
+        await set_level(primary.cluster, max(FeatureLevel))
         await asyncio.sleep(2)
         await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
