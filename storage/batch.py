@@ -22,6 +22,27 @@ class Precondition(msgspec.Struct, frozen=True, array_like=True):
     revision: int
 
 
+class SameNames(msgspec.Struct, frozen=True, array_like=True, tag=0):
+    """The names directly below `prefix` that follow the segment `after` must begin with the names of a listing."""
+
+    prefix: bytes
+    after: bytes
+    names: bytes
+    """The names of the listing, as `ranges.fingerprints` encodes them."""
+    to_end: bool
+    """Whether the listing reached the end of the folder, so that no other name may follow."""
+
+
+class FewerNames(msgspec.Struct, frozen=True, array_like=True, tag=1):
+    """There must be fewer than `limit` names directly below `prefix`."""
+
+    prefix: bytes
+    limit: int
+
+
+RangePrecondition = SameNames | FewerNames
+
+
 class Put(msgspec.Struct, frozen=True, array_like=True):
     """Store `value` (an envelope) under `key` (an encrypted name)."""
 
@@ -67,6 +88,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True):
     preconditions: checked against the state after all earlier batches.
     request: set for a write that has a request id.
     replicated: changes from another cluster, applied before the puts and deletes.
+    ranges: preconditions on the names in folders. Only at feature level 3, because older releases would ignore them.
     """
 
     puts: tuple[Put, ...] = ()
@@ -74,6 +96,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True):
     preconditions: tuple[Precondition, ...] = ()
     request: RequestRecord | None = None
     replicated: Replicated | None = None
+    ranges: tuple[RangePrecondition, ...] = ()
 
     @property
     def written(self) -> list[bytes]:

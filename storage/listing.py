@@ -5,9 +5,10 @@ Segments are length-prefixed, so none is a prefix of another, and one seek skips
 
 from __future__ import annotations
 
+from typing import Protocol
+
 from holdfast.proto.errors import Corruption
 from holdfast.storage.keys import segment_at, successor
-from holdfast.storage.store import Store
 
 Child = tuple[bytes, bool, bool]
 """One entry of a listing: its encrypted, length-prefixed name; whether it has a record; whether it has children."""
@@ -16,7 +17,15 @@ _AHEAD_MIN = 2
 """How many keys a listing reads ahead at first: a child's own key and one key below it."""
 
 
-def children(store: Store, base: bytes, prefix: bytes, after: bytes, limit: int) -> list[Child]:
+class KeyScanner(Protocol):
+    """The part of a Store that a listing reads."""
+
+    def keys(self, start: bytes, end: bytes | None, limit: int) -> list[bytes]:
+        """Return the first `limit` keys of a range."""
+        ...
+
+
+def children(store: KeyScanner, base: bytes, prefix: bytes, after: bytes, limit: int) -> list[Child]:
     """Return up to `limit` children of `prefix`, in key order, after the framed segment `after` (b"" to start).
 
     base: the store's prefix for the table of records, such as b"d".

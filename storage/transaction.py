@@ -6,18 +6,31 @@ A transaction serves one attempt at one request. After a conflict, the retry sta
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record, RequestRecord
+from holdfast.storage.batch import (
+    MAX_BATCH_BYTES,
+    Batch,
+    FewerNames,
+    Precondition,
+    Put,
+    RangePrecondition,
+    Record,
+    RequestRecord,
+    SameNames,
+)
 from holdfast.storage.cache import EXPANSION, CachedValue, RecordCache, Watch
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keyring import UnknownTerm
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass, frame
+from holdfast.storage.listing import Child
+from holdfast.storage.ranges import fingerprints
 from holdfast.storage.view import View
 
 T = TypeVar("T")
@@ -81,11 +94,29 @@ class Transaction:
         self._written: dict[bytes, bytes | None] = {}
         self._written_bytes = 0
         self._listed = False
+        self._listings: list[RangePrecondition | Precondition] = []
+        self._checks_listings = False
 
     @property
     def listed(self) -> bool:
-        """Whether a folder was listed. The preconditions then do not prove that the transaction saw current state."""
+        """Whether a listing is not a precondition, so that a commit does not prove that it showed the current state."""
         return self._listed
+
+    def check_listings(self, *, checked: bool = True) -> None:
+        """Set whether later calls of `list`, `count`, `is_full` and `probe` become preconditions at feature level 3.
+
+        The request path sets this for every write. Reads and background jobs start without it.
+        """
+        self._checks_listings = checked
+
+    @contextmanager
+    def listings(self, *, checked: bool) -> Iterator[None]:
+        """Override `check_listings` within a block. The block must not contain the `yield` of a generator."""
+        before, self._checks_listings = self._checks_listings, checked
+        try:
+            yield
+        finally:
+            self._checks_listings = before
 
     @property
     def writes(self) -> bool:
@@ -122,8 +153,12 @@ class Transaction:
         return known[1]
 
     async def probe(self, path: str) -> bool:
-        """Return whether a committed record exists at a path. Unlike `get`, this adds no precondition."""
-        return await self._reader.get(self._key(path)) is not None
+        """Return whether a committed record exists at a path. It is a precondition only if listings are."""
+        key = self._key(path)
+        record = await self._reader.get(key)
+        if await self._records_listings():
+            self._listings.append(Precondition(key, 0 if record is None else record.revision))
+        return record is not None
 
     async def cached(
         self,
@@ -210,20 +245,23 @@ class Transaction:
         are kept, so that an error caused by a concurrent write leads to another attempt.
         """
         read, relied_on = dict(self._read), len(self._relied_on)
-        result = await reading
+        with self.listings(checked=False):
+            result = await reading
         self._read = read
         del self._relied_on[relied_on:]
         return result
 
-    def read_mark(self) -> tuple[int, int]:
+    def read_mark(self) -> tuple[int, int, int]:
         """Return a mark of the reads so far, for `forget_reads`."""
-        return len(self._read), len(self._relied_on)
+        return len(self._read), len(self._relied_on), len(self._listings)
 
-    def forget_reads(self, mark: tuple[int, int]) -> None:
+    def forget_reads(self, mark: tuple[int, int, int]) -> None:
         """Forget the reads since a mark, as `unchecked` does. No write that remains may depend on them."""
         while len(self._read) > mark[0]:
             self._read.popitem()
         del self._relied_on[mark[1] :]
+        self._listed |= len(self._listings) > mark[2]
+        del self._listings[mark[2] :]
 
     def cache_put(self, name: Hashable, value: Any, *, size_bytes: int = 0, without: Hashable = None) -> None:
         """Cache a value computed from all reads so far, for `cache_get` to return until one of those records changes.
@@ -317,11 +355,10 @@ class Transaction:
         A name with both a record and children appears as "a" and "a/". The two are adjacent and never split between
         pages, so a page may hold `limit` + 1 names. The order is that of the encrypted names: stable, but not
         alphabetical. `after` is the last name of the previous page, with or without its "/". Only committed state is
-        listed, and a listing is not a precondition.
+        listed. If listings are checked, the write conflicts when the same call would return other names.
         """
         if not 1 <= limit <= LIST_LIMIT_MAX:
             raise InvalidArgument(f"limit must be 1 to {LIST_LIMIT_MAX}", field="limit")
-        self._listed = True
         parent = self._barrier.physical(path.removesuffix("/"))
         if after:
             cursor = self._barrier.segment(parent, after.removesuffix("/"))
@@ -331,22 +368,40 @@ class Transaction:
         # A child gives at least one name, so `limit` children always fill the page.
         children = await self._reader.children(parent, cursor, limit)
         names = self._barrier.open_segments(parent, [segment for segment, _, _ in children])
-        for name, (_, has_record, has_children) in zip(names, children, strict=True):
+        for index, (name, (_, has_record, has_children)) in enumerate(zip(names, children, strict=True)):
             if len(page) >= limit:
+                children = children[:index]
                 break
             if has_record:
                 page.append(name)
             if has_children:
                 page.append(name + "/")
+        await self._note_listing(parent, cursor, children, to_end=len(page) < limit)
         return page
+
+    async def is_full(self, path: str, limit: int) -> bool:
+        """Return whether at least `limit` names are directly below a path. A record and a folder can share one name.
+
+        Unlike with `list`, a write that finds room conflicts only if the folder has become full.
+        """
+        if not 1 <= limit <= LIST_LIMIT_MAX:
+            raise InvalidArgument(f"limit must be 1 to {LIST_LIMIT_MAX}", field="limit")
+        parent = self._barrier.physical(path.removesuffix("/"))
+        children = await self._reader.children(parent, b"", limit)
+        if len(children) < limit and await self._records_listings():
+            self._listings.append(FewerNames(parent, limit))
+        else:
+            await self._note_listing(parent, b"", children, to_end=False)
+        return len(children) >= limit
 
     async def sorted_names(self, path: str) -> Sequence[str] | None:
         """Return all names that `list` would, in alphabetical order, from the node's cache of folders.
 
-        Return None if this transaction has no cache, and for the root of a class.
+        Return None if this transaction has no cache, for the root of a class, and if the listing must become a
+        precondition, which needs the encrypted names.
         """
         parent = self._barrier.physical(path.removesuffix("/"))
-        if self._cache is None or len(parent) == 1:
+        if self._cache is None or len(parent) == 1 or await self._records_listings():
             return None
         self._listed = True
         return await self._cache.folders.names(self._reader, self._barrier, parent)
@@ -354,13 +409,16 @@ class Transaction:
     async def count(self, path: str) -> int:
         """Count the names directly below a path, without decrypting them, yielding to the event loop between pages.
 
-        Only committed state is counted, and the count is not a precondition.
+        Only committed state is counted, and the count is a precondition like a `list` of the whole folder.
         """
         parent, count, after = self._barrier.physical(path), 0, b""
-        while page := await self._reader.children(parent, after, _COUNTED_AT_ONCE):
+        while True:
+            page = await self._reader.children(parent, after, _COUNTED_AT_ONCE)
+            await self._note_listing(parent, after, page, to_end=not page)
+            if not page:
+                return count
             count, after = count + len(page), page[-1][0]
             await asyncio.sleep(0)
-        return count
 
     @property
     def undisturbed(self) -> bool:
@@ -412,9 +470,13 @@ class Transaction:
         # A record that changed between two reads appears with both revisions, so the batch conflicts.
         if not settled:
             read |= self._relied_on_revisions()
+        ranges: tuple[RangePrecondition, ...] = ()
+        if self._listings:
+            read |= {(probed.key, probed.revision) for probed in self._listings if isinstance(probed, Precondition)}
+            ranges = tuple(listed for listed in dict.fromkeys(self._listings) if not isinstance(listed, Precondition))
         preconditions = [] if self._barrier.fence is None else [self._barrier.fence]
         preconditions += [Precondition(key, revision) for key, revision in sorted(read)]
-        return Batch(tuple(puts), tuple(deletes), tuple(preconditions), request)
+        return Batch(tuple(puts), tuple(deletes), tuple(preconditions), request, None, ranges)
 
     def view(self, prefix: str) -> View:
         """Return a view of the subtree below `prefix`, which may end in "/"."""
@@ -422,6 +484,26 @@ class Transaction:
 
     def __repr__(self) -> str:
         return f"<Transaction reads={len(self._read)} writes={len(self._written)}>"
+
+    async def _records_listings(self) -> bool:
+        """Return whether a listing becomes a precondition.
+
+        If only the feature level prevents that, the level becomes one instead: once it is raised, other writes no
+        longer maintain the marker records that this write may rely on.
+        """
+        if not self._checks_listings:
+            return False
+        seal = await self._reader.get(SEAL_KEY)
+        if seal is None or level_of(seal.value) >= FeatureLevel.V0_4:
+            return True
+        self._listings.append(Precondition(SEAL_KEY, seal.revision))
+        return False
+
+    async def _note_listing(self, parent: bytes, after: bytes, children: Sequence[Child], *, to_end: bool) -> None:
+        if await self._records_listings():
+            self._listings.append(SameNames(parent, after, fingerprints(children), to_end))
+        else:
+            self._listed = True
 
     def _rely_on(self, kept: CachedValue) -> None:
         self._relied_on.append(kept)
@@ -483,6 +565,11 @@ class _WatchingTransaction(Transaction):
         )
 
     async def sorted_names(self, path: str) -> Sequence[str] | None:  # noqa: ARG002
+        raise AssertionError(
+            "a cached value must not depend on a listing, because the cache cannot detect changes to it"
+        )
+
+    async def is_full(self, path: str, limit: int) -> bool:  # noqa: ARG002
         raise AssertionError(
             "a cached value must not depend on a listing, because the cache cannot detect changes to it"
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
@@ -50,6 +51,14 @@ class View:
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
         """List like `Transaction.list`. The empty path lists the view's root."""
         return await self._transaction.list(self._absolute(path) if path else self._prefix, after=after, limit=limit)
+
+    async def is_full(self, path: str, limit: int) -> bool:
+        """Count like `Transaction.is_full`. The empty path is the view's root."""
+        return await self._transaction.is_full(self._absolute(path) if path else self._prefix, limit)
+
+    def listings(self, *, checked: bool) -> AbstractContextManager[None]:
+        """Set whether listings become preconditions within a block, like `Transaction.listings`."""
+        return self._transaction.listings(checked=checked)
 
     async def sorted_names(self, path: str) -> Sequence[str] | None:
         """List like `Transaction.sorted_names`. The empty path lists the view's root."""

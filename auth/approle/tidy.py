@@ -23,7 +23,8 @@ async def tidy(view: StorageView, now: datetime) -> tuple[int, bool]:
     uuid = uuid or await _role_after(view, "")
     removed, left = 0, PAGE
     while uuid and left > 0:
-        names = await view.list(f"secret/{uuid}/id", after=after, limit=left)
+        with view.listings(checked=False):
+            names = await view.list(f"secret/{uuid}/id", after=after, limit=left)
         gone = await view.get(f"owner/{uuid}") is None
         for hashed in names:
             secret = await load_secret_id(view, Role(uuid=uuid, role_id=""), hashed)
@@ -44,5 +45,6 @@ async def tidy(view: StorageView, now: datetime) -> tuple[int, bool]:
 
 async def _role_after(view: StorageView, uuid: str) -> str:
     """Return the UUID of the next role that has secret IDs, or "" at the end."""
-    folders = await view.list("secret", after=f"{uuid}/" if uuid else "", limit=1)
+    with view.listings(checked=False):
+        folders = await view.list("secret", after=f"{uuid}/" if uuid else "", limit=1)
     return folders[0].removesuffix("/") if folders else ""

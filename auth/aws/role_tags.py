@@ -224,7 +224,7 @@ async def _deny(roles: Roles[Role], ctx: HandlerContext, view: StorageView) -> R
         raise InvalidArgument(
             "the tag's signature does not match its role: check the value, or send it base64-encoded", field="role_tag"
         ) from None
-    if len(await view.list("denied", limit=DENIED_MAX)) >= DENIED_MAX:
+    if await view.is_full("denied", DENIED_MAX):
         raise FailedPrecondition(
             f"the deny list has reached its limit of {DENIED_MAX} tags: re-create the role and issue new tags"
         )

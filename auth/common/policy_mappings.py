@@ -63,7 +63,7 @@ async def policies_of(view: StorageView, groups: Sequence[str], kind: str = "gro
     policies = set[str]()
     async for group in paced(groups):
         path = f"{kind}/{group}"
-        with suppress(InvalidArgument):  # no mapping can have such a name
+        with view.listings(checked=False), suppress(InvalidArgument):  # no mapping can have such a name
             if "/" not in group and await view.probe(path) and (mapping := await load(view, path)) is not None:
                 policies.update(mapping.policies)
     return policies

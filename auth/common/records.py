@@ -142,8 +142,7 @@ class Records(ABC, Generic[T]):
         if len(name.encode()) > NAME_BYTES_MAX:
             raise InvalidArgument(f"the name must be at most {NAME_BYTES_MAX} bytes long", field=self._capture)
         before = await self.load(view, name)
-        full = before is None and self._count_max and len(await view.list(self.folder, limit=self._count_max))
-        if full and full >= self._count_max:
+        if before is None and self._count_max and await view.is_full(self.folder, self._count_max):
             raise FailedPrecondition(f"the limit of {self._count_max} {self._many} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
         self.put(view, name, record)

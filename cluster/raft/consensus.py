@@ -35,7 +35,7 @@ class Applied(msgspec.Struct, frozen=True):
 
 
 class Conflicted(msgspec.Struct, frozen=True):
-    """A precondition failed and nothing changed. `key` is the key of the first failed precondition."""
+    """A precondition failed and nothing changed. `key` is the key or prefix of the first that failed."""
 
     key: bytes
 

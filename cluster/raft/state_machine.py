@@ -27,10 +27,11 @@ from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted,
 from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Digest, Entry, Kind, Position, split_batches
 from holdfast.cluster.raft.state_digest import CONTENT_BYTES, ContentHash, combine_digests, roll, roll_restore
 from holdfast.proto.errors import Corruption, Fatal
-from holdfast.storage.batch import Batch, Change, Record, Replicated
+from holdfast.storage.batch import Batch, Change, RangePrecondition, Record, Replicated
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
 from holdfast.storage.keys import KeyClass, successor
+from holdfast.storage.ranges import KeyOverlay, range_holds
 from holdfast.storage.store import Store
 
 REQUEST_WINDOW_MS = 120_000
@@ -236,6 +237,10 @@ class StateMachine:
         stored = self.stored(key)
         return 0 if stored is None else self.revision_of(stored)
 
+    def holds(self, precondition: RangePrecondition) -> bool:
+        """Return whether a range precondition holds in the applied state."""
+        return range_holds(precondition, self._store, DATA)
+
     def revision_of(self, stored: bytes) -> int:
         """Return the revision of a record in its stored form."""
         return max(int(_U64.unpack_from(stored)[0]), self._meta.restored_at)
@@ -319,6 +324,7 @@ class _Run:
         self._content = ContentHash(meta.content)
         self._ahead, self._restored_at = meta.ahead, meta.restored_at
         self._configuration: bytes | None = None
+        self._keys: KeyOverlay | None = None
 
     def entry(self, entry: Entry) -> list[Outcome]:
         """Apply one entry."""
@@ -350,6 +356,10 @@ class _Run:
         for precondition in batch.preconditions:
             if self._revision(precondition.key) != precondition.revision:
                 return Conflicted(precondition.key)
+        for listed in batch.ranges:
+            self._keys = self._keys or KeyOverlay(self._machine.store, DATA, self.records)
+            if not range_holds(listed, self._keys, DATA):
+                return Conflicted(listed.prefix)
         if batch.replicated is not None:
             self._replicate(batch.replicated, entry)
         revision = entry.index + self._ahead

@@ -5,7 +5,7 @@ filter excludes. It is defined on physical keys, so that a sealed node can apply
 from __future__ import annotations
 
 import hashlib
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import pairwise
@@ -43,6 +43,12 @@ class Extent:
     def has(self, key: bytes) -> bool:
         """Return whether the secondary receives this key."""
         return key >= self.first and (len(self._parts) == 1 or self._parts[bisect_right(self._starts, key) - 1][1])
+
+    def has_all_below(self, prefix: bytes) -> bool:
+        """Return whether the secondary receives every key that starts with a prefix."""
+        first, end = bisect_right(self._starts, prefix) - 1, successor(prefix)
+        parts = self._parts[first : None if end is None else bisect_left(self._starts, end)]
+        return prefix >= self.first and all(passes for _, passes in parts)
 
     def excluded_ranges(self) -> tuple[KeyRange, ...]:
         """Return the key ranges that the filter excludes."""

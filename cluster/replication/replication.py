@@ -12,6 +12,7 @@ import structlog
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.peer.tls import fingerprints
+from holdfast.cluster.raft.admission import check_ranges
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Outcome
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs, reapply, timelines, wire
@@ -356,8 +357,8 @@ class Replication:
     async def _enforce_filter(self, request: wire.Propose, batch: Batch, extent: Extent) -> Batch:
         """Return a secondary's batch with the paths filter updates that it requires.
 
-        Raise FailedPrecondition if the batch changes data that the secondary's filter excludes, unless the batch
-        is outdated.
+        Raise FailedPrecondition if the batch changes or lists data that the secondary's filter excludes, unless the
+        batch is outdated.
         """
         # A write that found nothing to change names its mount in a precondition.
         written = tuple(batch.written) or tuple(precondition.key for precondition in request.batch.preconditions)
@@ -369,10 +370,14 @@ class Replication:
                 raise Unavailable("the primary is sealed, so it cannot check its paths filters: unseal it") from None
             if secondary in filters:  # a namespace that the batch creates is only in the adapted filter
                 extent = extent_of(Mode.PERFORMANCE, filters[secondary])
-        if all(map(extent.has, written)):
+        visible = [listed for listed in batch.ranges if extent.has_all_below(listed.prefix)]
+        if all(map(extent.has, written)) and len(visible) == len(batch.ranges):
             return batch
-        revision = self._raft.state.revision
-        if any(extent.has(read.key) and revision(read.key) != read.revision for read in request.batch.preconditions):
+        check_ranges(visible)
+        state = self._raft.state
+        if not all(map(state.holds, visible)) or any(
+            extent.has(read.key) and state.revision(read.key) != read.revision for read in request.batch.preconditions
+        ):
             # It was evaluated on outdated data, so the filter says nothing about what it will write. This batch
             # always conflicts, unless it is a retry and gets its recorded response.
             return Batch(preconditions=(Precondition(REPLICATION_STATE_KEY, 0),), request=batch.request)

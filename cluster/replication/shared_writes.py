@@ -44,6 +44,7 @@ def split(batch: Batch) -> tuple[Batch, Batch]:
         puts=tuple(put for put in batch.puts if put.key >= _SHARED),
         deletes=tuple(key for key in batch.deletes if key >= _SHARED),
         preconditions=tuple(c for c in batch.preconditions if c.key >= _SHARED or c.key == KEYRING_KEY),
+        ranges=tuple(listed for listed in batch.ranges if listed.prefix >= _SHARED),
     )
     if not (shared.puts or shared.deletes):
         return Batch(), batch
@@ -52,6 +53,7 @@ def split(batch: Batch) -> tuple[Batch, Batch]:
         puts=tuple(put for put in batch.puts if put.key < _SHARED),
         deletes=tuple(key for key in batch.deletes if key < _SHARED),
         preconditions=tuple(c for c in batch.preconditions if c.key < _SHARED and c.key != KEYRING_KEY),
+        ranges=tuple(listed for listed in batch.ranges if listed.prefix < _SHARED),
         request=None,
     )
     return shared, own
@@ -128,6 +130,9 @@ class SharedWrites:
         for precondition in own.preconditions:  # the primary cannot check these
             if self._raft.state.revision(precondition.key) != precondition.revision:
                 return Conflicted(precondition.key)
+        for listed in own.ranges:
+            if not self._raft.state.holds(listed):
+                return Conflicted(listed.prefix)
         two_parts = bool(own.puts or own.deletes)
         if two_parts and batch.request is not None:
             own = msgspec.structs.replace(own, request=batch.request)

@@ -6,6 +6,7 @@ Like that of `sys/mounts`, their view is the namespace's core prefix, which hold
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
@@ -44,6 +45,12 @@ class _SubView:
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> Sequence[str]:
         return await self._view.list(f"{self._prefix}/{path}", after=after, limit=limit)
+
+    async def is_full(self, path: str, limit: int) -> bool:
+        return await self._view.is_full(f"{self._prefix}/{path}", limit)
+
+    def listings(self, *, checked: bool) -> AbstractContextManager[None]:
+        return self._view.listings(checked=checked)
 
     async def sorted_names(self, path: str) -> Sequence[str]:
         return await sorted_names(self._view, f"{self._prefix}/{path}")

@@ -200,12 +200,13 @@ class Directory:
 
     async def groups_of_aliases(self, accessor: str, names: Sequence[str]) -> list[Group]:
         """Return the external groups that have these aliases on a mount. A name without one adds no precondition."""
-        return [
-            group
-            async for name in paced(names)
-            if await self._view.probe(_alias_path("group-alias-of", accessor, name))
-            and (group := await self.group_of_alias(accessor, name)) is not None
-        ]
+        with self._view.listings(checked=False):
+            return [
+                group
+                async for name in paced(names)
+                if await self._view.probe(_alias_path("group-alias-of", accessor, name))
+                and (group := await self.group_of_alias(accessor, name)) is not None
+            ]
 
     async def group_of_alias_id(self, id_: str) -> Group | None:
         """Return the group that has the alias with this ID, or None."""
@@ -252,11 +253,11 @@ class Directory:
         self._groups[group.id] = group
 
     async def members(self, group_id: str, *, limit: int) -> Sequence[str]:
-        """Return the IDs of up to `limit` member entities, from committed state and without a precondition."""
+        """Return the IDs of up to `limit` member entities, from committed state."""
         return await self._view.list(f"member/{group_id}", limit=limit)
 
     async def all_members(self, group_id: str) -> list[str]:
-        """Return the sorted IDs of all member entities, from committed state and without a precondition."""
+        """Return the sorted IDs of all member entities, from committed state."""
         return await all_names(self._view, f"member/{group_id}")
 
     def drop_members(self, group_id: str, entity_ids: Sequence[str]) -> None:
@@ -280,7 +281,8 @@ class Directory:
 
     async def _imported_spelling(self, kind: AliasKind, accessor: str, name: str) -> str:
         path = _alias_path(f"imported-{kind}", accessor, name.lower())
-        record = await self._view.get(path) if await self._view.probe(path) else None
+        with self._view.listings(checked=False):
+            record = await self._view.get(path) if await self._view.probe(path) else None
         if record is None or (imported := record.decode(errors="surrogatepass")) == name:
             return name
         find = self.entity_of_alias if kind == "entity" else self.group_of_alias

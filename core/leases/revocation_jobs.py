@@ -54,7 +54,7 @@ async def generation(view: StorageView) -> int:
 
 async def add(view: StorageView, job: Job, random_bytes: Callable[[int], bytes]) -> None:
     """Store a job for the leases issued so far. Raises Overloaded if there are too many jobs."""
-    if len(await view.list("job", limit=JOBS_MAX)) >= JOBS_MAX:
+    if await view.is_full("job", JOBS_MAX):
         raise Overloaded(f"the limit of {JOBS_MAX} pending prefix revocations is reached: wait for some to finish")
     if not job.tidy:
         before = await generation(view) + 1

@@ -31,7 +31,8 @@ async def consume(txn: Transaction, proof: SingleUse, now: datetime) -> None:
     if await view.get(path) is not None:
         raise Unauthenticated("this login was already completed: start a new login")
     view.put(path, b"")
-    oldest = min((int(name.removesuffix("/")) for name in await view.list("")), default=None)
-    if oldest is not None and oldest < now.timestamp():
-        for name in await view.list(str(oldest), limit=_REMOVED_MAX):
-            view.delete(f"{oldest}/{name}")
+    with view.listings(checked=False):  # concurrent logins remove the same expired records
+        oldest = min((int(name.removesuffix("/")) for name in await view.list("")), default=None)
+        if oldest is not None and oldest < now.timestamp():
+            for name in await view.list(str(oldest), limit=_REMOVED_MAX):
+                view.delete(f"{oldest}/{name}")

@@ -48,6 +48,8 @@ class _Contended(NamedTuple):
     """The result of an attempt that must queue for the record under `key` and then run again."""
 
     key: bytes
+    folders: tuple[bytes, ...] = ()
+    """If `key` is a folder whose listing has changed: all folders that the attempt listed."""
 
 
 class Committer:
@@ -164,7 +166,15 @@ class Committer:
 
     async def _wait_to_retry(self, call: Call, attempt: int, contended: _Contended | None) -> None:
         """Wait in the queue of the contended record. Back off if there is none, or if queueing did not help."""
-        if attempt < self._limits.attempts_max and not (contended and await self._queues.join(call, contended.key)):
+        if attempt >= self._limits.attempts_max:
+            return
+        if contended is None:
+            queued = False
+        elif contended.folders:
+            queued = await self._queues.reserve(call, contended.key, contended.folders)
+        else:
+            queued = await self._queues.join(call, contended.key)
+        if not queued:
             await self.pause(call, attempt)
 
     async def _attempt(
@@ -172,8 +182,8 @@ class Committer:
     ) -> Response | _Contended | None:
         """Evaluate and propose a write once, and return its response if it committed.
 
-        Return `_Contended` if the request must queue for a record that it writes, and None if it must be evaluated
-        again for another reason, such as a conflict over a record that it only reads.
+        Return `_Contended` if the request must queue for a record that it writes or a folder that it lists, and None if
+        it must be evaluated again for another reason, such as a conflict over a record that it only reads.
         A write that changes nothing is proposed too, because only a proposal proves that its reads were current.
         """
         request_id = call.request.request_id
@@ -195,6 +205,9 @@ class Committer:
             if recorder is not None and await self._consensus.duplicate_of(recorder.key) is not None:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
             raise
+        if self._queues.has_reservations:
+            for released in self._queues.reservations_against(call, txn.savepoint().written):
+                await released.wait()
         self._gate()
         # A side effect's response is recorded after it has run, and an approved action has its own deduplication.
         deferred = call.intent is not None or response.granted
@@ -214,6 +227,8 @@ class Committer:
                 call.trail.issued_token = call.intent = None  # return the first attempt's response
                 return await recorder.open(recorded)
             case Conflicted(key):
+                if key in (folders := tuple(listed.prefix for listed in batch.ranges)):
+                    return _Contended(key, folders)
                 return _Contended(key) if key in batch.written else None
 
     async def commit_change(self, call: Call, change: Step[None]) -> None:
@@ -232,6 +247,8 @@ class Committer:
     async def propose_for_worker(self, batch: Batch, timeout_s: float) -> Outcome:
         """Propose a worker process's batch, unless it would overtake requests that are queued for a record."""
         if self._queues.contended_key(None, batch) is not None:
+            return REJECTED
+        if self._queues.has_reservations and self._queues.reservations_against(None, batch.written):
             return REJECTED
         try:
             return await self._consensus.propose(batch, timeout_s=timeout_s)

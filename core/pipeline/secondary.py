@@ -1,8 +1,8 @@
 """Gives a write on a performance secondary the same result that it would have on the primary.
 
 The primary validates a write that changes shared records. This module covers the rest: a write that changes nothing in
-a stale copy, a write that lists a folder of a stale copy, a rejection that rests on a stale copy, and the use count of
-a token, which only this cluster stores.
+a stale copy, a write that rests on an unchecked listing or a rejection from a stale copy, and the use count of a
+token, which only this cluster stores.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class SecondaryWrites:
     async def confirm_result(self, call: Call, txn: Transaction, admitted: Admitted, response: Response) -> None:
         """Catch up with the primary before acknowledging a write that the primary cannot validate.
 
-        Such a write found nothing to change, or rests on a listing, which is not a precondition.
+        Such a write found nothing to change, or rests on a listing that is not a precondition.
         """
         if not (_needs_confirmation(call, admitted) and _acknowledges(call, admitted, response)):
             return

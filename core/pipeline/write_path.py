@@ -293,6 +293,7 @@ class WritePath:
         call.refused, on_secondary = False, self.secondary.primary is not None
         call.without_primary = self.secondary.primary is not None and not self.secondary.primary.reachable
         check_use_left(call, admitted.known)
+        txn.check_listings(checked=admitted.context.operation.writes or admitted.route.spec.writes)
         try:
             result, effective = await run(txn, admitted), admitted
             if self._in_worker and (result.login or result.lease or result.act or result.resume):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol, TypeVar
@@ -72,9 +73,10 @@ class StorageView(Protocol):
         ...
 
     async def probe(self, path: str) -> bool:
-        """Return whether a committed record exists at a path. Like `list`, this is not a precondition.
+        """Return whether a committed record exists at a path. It is a precondition only if listings are.
 
-        Use it before `get` to look up thousands of names of which few exist, so that the write stays small.
+        To look up thousands of names of which few exist, use it before `get` with `listings(checked=False)`, so that
+        the write stays small.
         """
         ...
 
@@ -99,7 +101,23 @@ class StorageView(Protocol):
 
         A name that is both a record and a folder appears as "a" and "a/" in the same page, so a page may hold limit + 1
         names. The order is stable but not alphabetical; `after` is the last name of the previous page. The list shows
-        only committed state and is not a precondition.
+        only committed state. The write conflicts if the same call would return other names (see `listings`).
+        """
+        ...
+
+    async def is_full(self, path: str, limit: int) -> bool:
+        """Return whether at least `limit` names are directly below `path`, to enforce a count limit of up to 10,000.
+
+        Unlike with `list`, a write that finds room conflicts only if the folder has become full.
+        """
+        ...
+
+    def listings(self, *, checked: bool) -> AbstractContextManager[None]:
+        """Set whether `list`, `is_full` and `probe` become preconditions within a `with` block.
+
+        They do by default in a request that writes, and not in a periodic task. Below feature level 3 they never do.
+        Turn the check off for a scan that only looks for work, such as expired records. The block must not contain
+        the `yield` of a generator.
         """
         ...
 

@@ -16,7 +16,7 @@ async def walk(view: StorageView, path: str, *, after: str = "", limit: int = PA
     """Return up to `limit` record paths at any depth below `path`, relative to it.
 
     The order is stable and depth-first, not alphabetical; `after` is the last path of the previous page. The result
-    shows only committed state and is not a precondition. The cost depends on the page size and the tree's depth, not on
+    shows only committed state, like `StorageView.list`. The cost depends on the page size and the tree's depth, not on
     its size. Records created or deleted between pages may be missed; all others appear once.
     """
     return (await read_page(scan_tree(view, path, after), limit)).keys

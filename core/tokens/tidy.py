@@ -22,7 +22,8 @@ async def sweep_page(view: StorageView, now: datetime, *, mounted: Container[str
 
 async def page(view: StorageView, after: str) -> tuple[Sequence[str], str]:
     """Return the hashes in the next page and the next cursor, which is "" at the end."""
-    hashes = await view.list("id", after=after, limit=PAGE)
+    with view.listings(checked=False):
+        hashes = await view.list("id", after=after, limit=PAGE)
     return hashes, hashes[-1] if len(hashes) >= PAGE else ""
 
 

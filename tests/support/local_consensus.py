@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 import msgspec
 from support.memory_store import MemoryStore
 
+from holdfast.cluster.raft.admission import check_ranges
 from holdfast.cluster.raft.consensus import (
     Applied,
     Conflicted,
@@ -42,6 +43,7 @@ from holdfast.proto.errors import (
 )
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Record
 from holdfast.storage.listing import children
+from holdfast.storage.ranges import range_holds
 
 REQUEST_RECORD_LIFE_MS = 120_000
 
@@ -190,6 +192,7 @@ class LocalConsensus:
             return Conflicted(b"")
         touched = written(batch)
         assert len(set(touched)) == len(touched), "a key is put or deleted twice in one batch"
+        check_ranges(batch.ranges)
         self.proposed.append(batch)
         if len(msgspec.msgpack.encode(batch)) > MAX_BATCH_BYTES:
             raise InvalidArgument(f"the request is larger than {MAX_BATCH_BYTES} bytes")
@@ -343,6 +346,9 @@ class LocalConsensus:
             record = self.records.get(condition.key)
             if (record.revision if record else 0) != condition.revision:
                 return Conflicted(condition.key)
+        for listed in batch.ranges:
+            if not range_holds(listed, self._names, b""):
+                return Conflicted(listed.prefix)
         return Applied(self.applied_index)
 
     def _remembered(self, request_key: bytes) -> bytes | None:

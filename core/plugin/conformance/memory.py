@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any, ClassVar, TypeVar
 
 from holdfast.core.mounts.paths import split
@@ -84,6 +85,17 @@ class MemoryView:
             names += [name] if name in records else []
             names += [f"{name}/"] if name in folders else []
         return names
+
+    async def is_full(self, path: str, limit: int) -> bool:
+        names = await self.list(path, limit=limit)
+        found = {name.removesuffix("/") for name in names}
+        while names and len(found) < limit:
+            names = await self.list(path, after=names[-1], limit=limit)
+            found.update(name.removesuffix("/") for name in names)
+        return len(found) >= limit
+
+    def listings(self, *, checked: bool) -> AbstractContextManager[None]:  # noqa: ARG002  (nothing runs concurrently)
+        return nullcontext()
 
     def commit(self) -> None:
         """Apply the pending writes."""

@@ -49,7 +49,7 @@ async def new_order(request: AcmeRequest) -> AcmeResponse:
     identifiers = _identifiers(payload.get("identifiers"))
     check_names(request.directory.role, identifiers)
     folder = f"acme/of/{request.account_id}"
-    if len(await request.view.list(folder, limit=ORDERS_MAX)) >= ORDERS_MAX:
+    if await request.view.is_full(folder, ORDERS_MAX):
         raise Problem(
             "rateLimited", f"the account has created {ORDERS_MAX} orders in the last few days: retry in a day"
         )
@@ -90,7 +90,8 @@ async def read(request: AcmeRequest) -> AcmeResponse:
 
 async def list_orders(request: AcmeRequest) -> AcmeResponse:
     """List the URLs of the account's orders."""
-    order_ids = await request.view.list(f"acme/of/{request.account_id}", limit=ORDERS_MAX)
+    with request.view.listings(checked=False):  # a read, although ACME sends it as a POST
+        order_ids = await request.view.list(f"acme/of/{request.account_id}", limit=ORDERS_MAX)
     return AcmeResponse({"orders": [request.url("order", order_id) for order_id in sorted(order_ids)]})
 
 
