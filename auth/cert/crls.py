@@ -43,7 +43,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 LISTS_MAX = 100
-"""The limit of CRLs per mount. Concurrent writes can exceed it, and every login checks all that are stored."""
+"""The limit of CRLs per mount. Below feature level 3, concurrent writes can exceed it, so logins check all of them."""
 
 FETCH_S = 3600
 """The refresh interval of a CRL, in seconds. An expired CRL is refreshed sooner."""

@@ -150,10 +150,6 @@ class Directory:
             self._view.put(f"moved/{moved}", entity.id.encode())
         self._view.put(f"entity/{entity.id}", encode(entity))
 
-    def touch_entity(self, entity: Entity) -> None:
-        """Store an entity unchanged, so that concurrent writes that have read it are evaluated again."""
-        self._view.put(f"entity/{entity.id}", encode(entity))
-
     def drop_entity(self, entity: Entity) -> None:
         """Delete an entity and its index entries."""
         self._view.delete(f"entity/{entity.id}")

@@ -14,6 +14,7 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import legacy_markers
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
@@ -115,8 +116,7 @@ class EndedTokens:
         wrapped = f"{wrapping_prefix(scope)}/{token_hash}"
         if await txn.get(wrapped) is not None:  # a wrapping token that was never unwrapped
             txn.delete(wrapped)
-        if await view.get(f"child-created/{token_hash}") is not None:
-            view.delete(f"child-created/{token_hash}")
+        await legacy_markers.remove_child_token_marker(view, token_hash)
         view.delete(f"ended/{token_hash}")
         return True
 

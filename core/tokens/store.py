@@ -7,7 +7,6 @@ salt                     32 random bytes, generated once
 id/<hash>                the token's entry; <hash> = HMAC-SHA-256(salt, "id:" token)
 accessor/<hash>          the token's hash; <hash> = HMAC-SHA-256(salt, "accessor:" accessor)
 child/<hash>/<hash>      the second token is a child of the first; empty, or the child's namespace ID if that differs
-child-created/<hash>     empty: rewritten whenever the token creates a child, because a listing is not a precondition
 vault-key                the key that verifies tokens imported from Vault (`vault_tokens.py`)
 access-key/<name>        the token's access key (`access_keys.py`)
 ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)
@@ -32,7 +31,7 @@ import msgspec
 
 from holdfast.common.random_text import random_text
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
-from holdfast.core.plugin import Caller, StorageView
+from holdfast.core.plugin import Caller, StorageView, legacy_markers
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.core.plugin.names import scan
@@ -151,7 +150,7 @@ async def create(
     view.put(f"accessor/{hashes.accessor(entry.accessor)}", token_hash.encode())
     if not entry.orphan:
         view.put(f"child/{entry.parent}/{token_hash}", b"")
-        view.put(f"child-created/{entry.parent}", b"")
+        await legacy_markers.mark_child_token(view, entry.parent)
     return token
 
 
@@ -264,9 +263,7 @@ def access_key_name(known: AuthenticatedToken) -> str:
 
 async def revoke_orphaning(view: StorageView, known: AuthenticatedToken, *, children_max: int = 500) -> None:
     """Revoke a token and make its children orphans. Raises FailedPrecondition if it has too many children."""
-    # Read before the listing, so that a child created after it causes a conflict. Deleted, so that the retry queues.
-    await view.get(f"child-created/{known.hash}")
-    view.delete(f"child-created/{known.hash}")
+    await legacy_markers.watch_child_tokens(view, known.hash)
     children = await view.list(f"child/{known.hash}", limit=children_max + 1)
     if len(children) > children_max:
         raise FailedPrecondition(

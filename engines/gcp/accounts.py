@@ -27,6 +27,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
+    legacy_markers,
 )
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
@@ -40,7 +41,6 @@ from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, is_rsa
 from holdfast.engines.gcp.records import (
     DOOMED,
     KEY,
-    LAST_WRITE,
     ROLESETS,
     SETTLED_S,
     STATIC,
@@ -270,7 +270,7 @@ class Accounts(Folder[Account]):
         deletion = msgspec.structs.replace(_without(deletion, before), writing_until=now + LATE_S)
         due = schedule_deletion(view, intent, deletion, deletion.writing_until)
         if self.path == STATIC:
-            view.put(LAST_WRITE, intent.encode())
+            await legacy_markers.mark_gcp_account_write(view, intent)
         key_id, is_propagating = "", False
 
         async def do(context: ActContext) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import StorageView, legacy_markers
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -18,7 +18,6 @@ from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
 from holdfast.engines.gcp.records import (
     DOOMED,
-    LAST_WRITE,
     STATIC,
     Account,
     PendingDeletion,
@@ -39,7 +38,8 @@ class Cleanup:
         deletion, now = await find(view, f"{DOOMED}/{name}", PendingDeletion), context.now.timestamp()
         if deletion is None:
             return
-        stored, being_written = await _bindings_in_use(view, deletion, now)
+        with view.listings(checked=True):  # repeats the step if a write of a static account begins meanwhile
+            stored, being_written = await _bindings_in_use(view, deletion, now)
         unused = bindings.subtract(deletion.bindings, stored)
         revoked = bindings.subtract(unused, being_written)
         retained = bindings.subtract(deletion.bindings, unused)
@@ -91,7 +91,7 @@ async def _bindings_in_use(view: StorageView, deletion: PendingDeletion, now: fl
     """
     if deletion.whole or not deletion.bindings:
         return "", ""
-    await view.get(LAST_WRITE)  # a listing is no precondition: this repeats the step if a write begins meanwhile
+    await legacy_markers.watch_gcp_account_writes(view)
     email = deletion.email.lower()
     stored = [
         account.bindings async for _, account in stored_records(view, STATIC, Account) if account.email.lower() == email

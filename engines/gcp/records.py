@@ -6,7 +6,6 @@ static-account/<name>         an existing service account (`Account`)
 impersonated-account/<name>   a service account that the engine impersonates (`Impersonated`)
 doomed/<id>                   resources scheduled for deletion (`PendingDeletion`)
 key-id/<fingerprint>          the id of a leased key
-last-write                    a random value that changes when a write of a static account begins
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
 
@@ -31,7 +30,7 @@ CONFIG, ROLESETS, STATIC, IMPERSONATED, DOOMED = (
     "doomed",
 )
 
-KEY_IDS, LAST_WRITE = "key-id", "last-write"
+KEY_IDS = "key-id"
 
 TOKEN, KEY = "access_token", "service_account_key"
 

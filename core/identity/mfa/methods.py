@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
+    legacy_markers,
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -253,10 +254,12 @@ async def _generate_for(ctx: HandlerContext, tree: StorageView, entity_id: str) 
     if await factors.load(view, entity.id, method.id) is not None:
         message = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's wording
         return Response(warnings=(f"{message}: delete it first (admin-destroy), then generate a new one",))
-    return Response(data=enroll(view, method, entity, ctx.random_bytes))
+    return Response(data=await enroll(view, method, entity, ctx.random_bytes))
 
 
-def enroll(view: StorageView, method: Method, entity: Entity, random_bytes: Callable[[int], bytes]) -> dict[str, str]:
+async def enroll(
+    view: StorageView, method: Method, entity: Entity, random_bytes: Callable[[int], bytes]
+) -> dict[str, str]:
     """Generate and store an entity's TOTP secret, and return the data for its authenticator app."""
     account = entity.aliases[0].name if entity.aliases else entity.name
     key = Key(
@@ -269,7 +272,7 @@ def enroll(view: StorageView, method: Method, entity: Entity, random_bytes: Call
         skew=method.skew,
     )
     factors.put(view, entity.id, method.id, Factor(key=key))
-    Directory(view).touch_entity(entity)  # a merge or deletion of the entity finds its secrets by listing them
+    await legacy_markers.mark_mfa_secret(view, entity.id)
     return key.to_response(method.qr_size)
 
 

@@ -1,5 +1,6 @@
 """Logins with client certificates: whose are taken, and what is said of the others."""
 
+import asyncio
 import subprocess
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
@@ -15,10 +16,12 @@ from structlog.testing import capture_logs
 from support.answering import Asked, answering
 from support.client_certificates import Authority, Held
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 
 from holdfast.auth.cert import CertMethod, crls
 from holdfast.auth.cert.revocation import check_ocsp
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.storage.feature_level import FeatureLevel
 
 NOW = datetime.fromtimestamp(1_800_000_000, UTC)
 WEB = {"token_policies": "web", "token_ttl": "20m"}
@@ -183,6 +186,7 @@ async def test_every_crl_applies_after_concurrent_writes_exceeded_the_limit(
     monkeypatch.setattr(crls, "LISTS_MAX", 1)
     monkeypatch.setattr(crls.LISTS, "_count_max", 1)
     node = await node_with(authority)
+    await set_level(node, FeatureLevel.V0_3)
     first, second = authority.issue("first"), authority.issue("second")
     await node.overlap(
         node.ask("update", "auth/cert/crls/first", {"crl": authority.revoke(first)}),
@@ -190,6 +194,19 @@ async def test_every_crl_applies_after_concurrent_writes_exceeded_the_limit(
     )
     assert "was revoked" in await refused(node, first)
     assert "was revoked" in await refused(node, second)
+
+
+async def test_concurrent_writes_do_not_exceed_the_crl_limit(
+    authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(crls.LISTS, "_count_max", 3)
+    node = await node_with(authority)
+    node.consensus.commit_turns = 50
+    crl = {"crl": authority.revoke(authority.issue("first"))}
+    writes = [node.ask("update", f"auth/cert/crls/{number}", crl) for number in range(6)]
+    results = await asyncio.gather(*writes, return_exceptions=True)
+    assert sum(isinstance(result, FailedPrecondition) for result in results) == 3
+    assert len((await node.ask("list", "auth/cert/crls/"))["keys"]) == 3
 
 
 async def test_an_overdue_list_refuses_by_choice(authority: Authority) -> None:

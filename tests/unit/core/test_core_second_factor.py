@@ -6,6 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from support.core_node import CoreNode, request_id, settled
+from support.feature_levels import set_level
 
 from holdfast.core.identity.mfa.factors import WAIT_S
 from holdfast.core.identity.mfa.logins import KEPT_S
@@ -19,6 +20,7 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
+from holdfast.storage.feature_level import FeatureLevel
 
 PASSWORD = "correct horse battery"
 
@@ -341,8 +343,10 @@ async def test_factors_go_with_their_entity_or_to_the_one_it_is_merged_into() ->
         await person.validate(waiting, person.code(1))
 
 
-async def test_a_factor_that_is_generated_during_a_merge_moves_to_the_surviving_entity() -> None:
+@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
+async def test_a_factor_that_is_generated_during_a_merge_moves_to_the_surviving_entity(level: FeatureLevel) -> None:
     person = await alice(enrolled=False)
+    await set_level(person.node, level)
     survivor = (await person.node.ask("update", "identity/entity", {"name": "ann"}))["id"]
     merge = {"from_entity_ids": [person.entity], "to_entity_id": survivor}
     await person.node.overlap(person.enrol(), person.node.ask("update", "identity/entity/merge", merge))

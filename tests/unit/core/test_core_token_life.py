@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode, request_id
+from support.feature_levels import set_level
 from support.local_consensus import LocalConsensus
 
 from holdfast.core.pipeline.call import Limits
@@ -20,6 +21,7 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
+from holdfast.storage.feature_level import FeatureLevel
 
 ALL = 'path "*" { capabilities = ["create", "read", "update", "delete", "list"] }'
 
@@ -130,8 +132,12 @@ async def test_children_of_a_token_revoked_alone_go_on_as_orphans(node: CoreNode
 
 
 @pytest.mark.parametrize("head_start", range(12))
-async def test_every_child_that_is_acknowledged_during_revoke_orphan_becomes_an_orphan(head_start: int) -> None:
+@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
+async def test_every_child_that_is_acknowledged_during_revoke_orphan_becomes_an_orphan(
+    head_start: int, level: FeatureLevel
+) -> None:
     node = await CoreNode().bootstrap()
+    await set_level(node, level)
     await node.ask("update", "sys/policies/acl/all", {"policy": ALL})
     top = await make(node, policies=["all"])
     children = [await make(node, token=top)]

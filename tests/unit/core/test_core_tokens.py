@@ -14,6 +14,7 @@ from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.tokens import TokenEntry
 from holdfast.proto.errors import Corruption, PermissionDenied, Unauthenticated
+from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -40,6 +41,9 @@ class Store:
 
     def delete(self, path: str) -> None:
         self.records.pop(path, None)
+
+    async def feature_level(self) -> FeatureLevel:
+        return NEWEST_LEVEL
 
     async def list(self, path: str, *, after: str = "", limit: int = 1000) -> list[str]:
         raise NotImplementedError
