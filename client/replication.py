@@ -37,7 +37,7 @@ def promote(secondary: Client, shares: Sequence[str]) -> None:
 
 
 def operation_token(secondary: Client, shares: Sequence[str]) -> str:
-    """Generate a single-use DR operation token from key shares. Raises HoldfastError."""
+    """Generate an operation token, valid for 30 minutes, from any cluster's key shares. Raises HoldfastError."""
     path = f"{DR}/secondary/generate-operation-token"
     attempt = secondary.logical.write(f"{path}/attempt", {}).data or {}
     encoded = ""

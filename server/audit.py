@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
+from itertools import compress
 from typing import Any
 
 import msgspec
@@ -17,7 +18,7 @@ from holdfast.core.audit.devices import TEST_S, AuditDevices
 from holdfast.core.audit.table import Device
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import HoldfastError, Unimplemented
 from holdfast.server.audit_search import SearchPeers
 from holdfast.server.audit_settings import DeviceSettings
 from holdfast.server.forwarding import call_member
@@ -31,6 +32,9 @@ STEP_DOWN_EVERY_S = 10.0
 """Seconds between leadership transfer attempts by a leader that cannot audit."""
 
 TEST_CALL = "audit-device-test"
+
+CAN_AUDIT_CALL = "can-audit"
+"""Releases up to 0.3.0 lack this call."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -57,6 +61,7 @@ class Auditing:
         self._node_id = node_id
         self._calls = calls
         serve_member(calls, TEST_CALL, self._serve_test, runtime.on_fatal)
+        serve_member(calls, CAN_AUDIT_CALL, self._serve_can_audit, runtime.on_fatal)
         self.devices = AuditDevices(
             **settings,
             node_id=node_id,
@@ -80,6 +85,10 @@ class Auditing:
     def event(self, name: str, **data: str) -> None:
         """Record a node-initiated event in the background."""
         self._spawn(self._event(name, data))
+
+    async def can_audit(self) -> bool:
+        """Return whether an audit device accepts a test entry on this node, or none is enabled. Raises Sealed."""
+        return await self.devices.can_record(Transaction(self._consensus, self._barrier()))
 
     def sealed(self, reason: str) -> None:
         """Notify the audit devices that the node was sealed."""
@@ -132,11 +141,29 @@ class Auditing:
             self._spawn(self._step_down())
 
     async def _step_down(self) -> None:
+        """Transfer the leadership to a member that can audit.
+
+        If none can, the leader stays: each leader change discards the key shares that were submitted for a recovery.
+        """
+        others, reason = self._other_members(), "no other member can audit"
+        for node_id in compress(others, await asyncio.gather(*map(self._member_can_audit, others))):
+            try:
+                successor = await self._consensus.transfer_leadership(node_id, timeout_s=TRANSFER_TIMEOUT_S)
+            except HoldfastError as error:
+                reason = error.reason
+            else:
+                log.error("leader_cannot_audit", handed_leadership_to=successor)
+                return
+        log.error("leader_cannot_audit", not_handed_on=reason)
+
+    async def _member_can_audit(self, node_id: str) -> bool:
         try:
-            successor = await self._consensus.transfer_leadership(timeout_s=TRANSFER_TIMEOUT_S)
-            log.error("leader_cannot_audit", handed_leadership_to=successor)
+            return bool(await call_member(self._calls, node_id, CAN_AUDIT_CALL, b"", timeout_s=TEST_S))
         except HoldfastError as error:
-            log.error("leader_cannot_audit", not_handed_on=error.reason)
+            return isinstance(error, Unimplemented)  # an earlier release cannot tell, and is given the chance
+
+    async def _serve_can_audit(self, _caller: str, _payload: bytes) -> bytes:
+        return b"yes" if await self.can_audit() else b""
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.ensure_future(work)

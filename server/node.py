@@ -458,7 +458,7 @@ class Node:
             *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
-            *self._replication.mounts(self._seal, self._auditing.event),
+            *self._replication.mounts(self._seal, self._auditing),
             *Redemption(consensus, lambda request: self._core.serve_unauthenticated(request), runtime=runtime).mounts(),
         ]
 

@@ -12,6 +12,7 @@ from holdfast.client.cli.audit_search import search
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
 from holdfast.client.cli.errors import EXIT_REMOTE
+from holdfast.client.cli.operation_token_option import operation_token_parameter, required_operation_token
 from holdfast.client.cli.output import table
 
 
@@ -65,6 +66,31 @@ def disable(app: App, path: str) -> None:
     """
     app.delete(f"sys/audit/{path.strip('/')}")
     app.print_message("Disabled.")
+
+
+@audit.command(cls=Command, context_settings=SETTINGS)
+@click.argument("path")
+@click.argument("type_", metavar="TYPE")
+@click.argument("options", nargs=-1)
+@click.option("--description", default="", metavar="TEXT", help="Human-readable description of the audit device.")
+@required_operation_token
+@pass_app
+def replace(
+    app: App, path: str, type_: str, options: tuple[str, ...], description: str, dr_operation_token: str
+) -> None:
+    """Replace a failed audit device, using the unseal keys.
+
+    A cluster whose audit devices have all failed rejects every token. This command takes an operation token instead,
+    and replaces the device at PATH in one step.
+
+    \b
+    Example:
+      holdfast audit replace -dr-operation-token=- socket file file_path=/var/log/holdfast/audit.log < token.txt
+    """
+    device_options = named_values(options, "options as name=value", field="options")
+    device, path = {"type": type_, "description": description, "options": device_options}, path.strip("/")
+    app.write(f"sys/recovery/audit/{path}", device | operation_token_parameter(dr_operation_token, required=True))
+    app.print_message(f"Replaced the audit device at {path}/ on every node.")
 
 
 @audit.command("list", cls=Command, context_settings=SETTINGS)

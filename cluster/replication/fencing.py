@@ -24,7 +24,10 @@ A primary starts such an operation only if every secondary confirmed contact wit
 promotion waits long enough for an operation that started at the last moment to end.
 """
 
-_SEE_STATUS = "see `holdfast operator replication status`, on both sides"
+_SEE_STATUS = (
+    "see `holdfast operator replication status`, on both sides. The holders of the unseal keys can lift the fence:"
+    " see `holdfast operator replication stop-writes-after -help`"
+)
 
 
 def promotion_delay_s(stop_writes_after_s: int) -> float:

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, Protocol
 import structlog
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.audit.broker import AuditBroker, FailureListener, describe_error
+from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
@@ -338,6 +338,20 @@ class AuditDevices:
             yield problem
         finally:
             await candidate.close()
+
+    async def can_record(self, txn: Transaction) -> bool:
+        """Return whether this node could audit a request. It writes a test entry to each enabled device."""
+        await self.current(txn)
+
+        async def works(device: _Enabled) -> bool:
+            try:
+                async with asyncio.timeout(DEVICE_DEADLINE_S):
+                    await device.record(self._event("audit_device_test", {"device": device.name}).encode())
+            except Exception:  # noqa: BLE001  (a plug-in: whatever it raises, the entry is not recorded)
+                return False
+            return True
+
+        return not self._enabled or any(await asyncio.gather(*map(works, self._enabled.values())))
 
     async def event(self, name: str, data: Mapping[str, Any]) -> None:
         """Record a node event on the open devices. Never raises, because the event has already happened."""

@@ -23,7 +23,7 @@ VERIFY_MAX = 1000
 """The maximum number of lines in one verify request."""
 
 
-_ENABLE: Mapping[str, Field] = {
+DEVICE_FIELDS: Mapping[str, Field] = {
     "type": Text("Type of the audit device. Defaults to its path."),
     "description": Text("Human-readable description of the audit device."),
     "options": Options("Options of the audit device."),
@@ -72,7 +72,7 @@ class AuditEngine:
                 "{device}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self._enable, "Enable an audit device.", _ENABLE, asks_outside=True
+                        self._enable, "Enable an audit device.", DEVICE_FIELDS, asks_outside=True
                     ),
                     Operation.DELETE: OperationSpec(self._disable, "Disable an audit device."),
                 },
@@ -89,7 +89,7 @@ class AuditEngine:
             "device/{device}": OperationSpec(
                 self._import,
                 "Enable an audit device unless its path is in use.",
-                _ENABLE,
+                DEVICE_FIELDS,
                 asks_outside=True,
                 imports=True,
             ),
@@ -146,12 +146,7 @@ class AuditEngine:
         # requests.
         unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await view.get("key"))))
         view.put(table.TABLE_NAME, table.encode(devices | {path: device}))
-        return Response(
-            warnings=tuple(
-                f"{node} is sealed or did not respond: it will reject every request if it cannot use the device"
-                for node in unresponsive
-            )
-        )
+        return Response(warnings=untested_warnings(unresponsive))
 
     async def _disable(self, ctx: HandlerContext, view: StorageView) -> Response:
         devices = table.decode(await view.get(table.TABLE_NAME))
@@ -178,6 +173,14 @@ class AuditEngine:
         if ctx.fields["device"] + "/" not in await self._enabled(view):
             raise NotFound("no audit device is enabled at this path: see sys/audit")
         return Response(data={"hash": Hasher.load(await view.get("key")).hash(ctx.data["input"])})
+
+
+def untested_warnings(nodes: Sequence[str]) -> tuple[str, ...]:
+    """Return the warnings about the nodes that could not test a new device."""
+    return tuple(
+        f"{node} is sealed or did not respond: it will reject every request if it cannot use the device"
+        for node in nodes
+    )
 
 
 async def _import_salt(ctx: HandlerContext, view: StorageView) -> Response:

@@ -7,9 +7,10 @@ response is sent.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
 from typing import Any, TypeVar
 
@@ -125,7 +126,8 @@ class ActionRunner:
         After OutcomeUnknown the action may have run. After any other error that does not come from the action itself,
         it has not run.
         """
-        action = declared.action
+        action = declared.action.select(request)
+        declared = dataclasses.replace(declared, action=action)
         if request.wrap_ttl_s:
             raise Unimplemented(
                 "the response of a node operation cannot be wrapped: send the request without a wrap TTL"
@@ -234,12 +236,14 @@ class ActionRunner:
         if action.guard is Guard.NOTHING:
             return await self._run(request, declared, NOBODY)
         decide = self._decision(declared, waited=waited)
-        if action.guard is Guard.SHARES:
+        if action.guard is not Guard.TOKEN:
             decide = self._audit_unauthenticated
             self._limit_unauthenticated(request.remote_address)
             secret_names = {name for name, field in declared.members.items() if field.secret}
             known = {name: value for name, value in request.data.items() if name not in secret_names}
             audited = msgspec.structs.replace(request, data=known)  # never audit key shares, even as hashes
+        if action.guard is Guard.RECOVERY:
+            return await self._recover(request, audited, declared)
         try:
             async with self._audit_outcome(audited, decide) as caller:
                 response = await self._run(request, declared, caller)
@@ -249,6 +253,22 @@ class ActionRunner:
             if response is None or not action.must_arrive(response):
                 raise
             _log.error("answer_given_without_an_audited_outcome", request_id=request.id)
+        return response
+
+    async def _recover(self, request: Request, audited: Request, declared: DeclaredAction) -> Response:
+        """Run an action whether or not an audit device works. Those that do record `audited`."""
+        call = self._accept(audited)
+        self._gate()
+        with suppress(AuditFailed):
+            await self._audit_unauthenticated(call)
+        try:
+            response = await self._run(request, declared, NOBODY)
+        except HoldfastError as error:
+            with suppress(AuditFailed):
+                await call.trail.outcome(error=error)
+            raise
+        with suppress(AuditFailed):
+            await call.trail.outcome()
         return response
 
     def _decision(self, declared: DeclaredAction, *, asks: bool = True, waited: PendingRequest | None = None) -> Decide:

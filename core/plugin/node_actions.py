@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from holdfast.core.plugin.context import Caller
 from holdfast.core.request import Operation, Request, Response
+
+OPERATION_TOKEN = "dr_operation_token"  # noqa: S105 - a parameter's name
+"""The parameter that holds an operation token, the credential that the key holders generate for a recovery."""
 
 
 class Guard(enum.Enum):
@@ -22,11 +25,14 @@ class Guard(enum.Enum):
     TOKEN: by a token and its policies.
     SHARES: by the key shares that the action itself verifies. No token is required or recorded, and clients are
     rate-limited.
+    RECOVERY: like SHARES, by key shares or an operation token, but it also runs if no audit device records it. The
+    action keeps its own record.
     NOTHING: not at all. The action works on a sealed node and is not audited, since a sealed node cannot audit.
     """
 
     TOKEN = "token"  # noqa: S105 - a word, not a token
     SHARES = "shares"
+    RECOVERY = "recovery"
     NOTHING = "nothing"
 
 
@@ -67,6 +73,7 @@ class Action:
     must_arrive: returns whether a response must be sent even if its audit entry fails, because it holds data that
         exists nowhere else.
     without_cluster: awaited first on a node that has no cluster, and so no leader. It may found a cluster.
+    recover: replaces `run`, under the RECOVERY guard, for a request with an operation token. It verifies that token.
     """
 
     run: Run
@@ -77,3 +84,10 @@ class Action:
     alias_of: str = ""
     must_arrive: Callable[[Response], bool] = _never
     without_cluster: Callable[[], Awaitable[None]] | None = None
+    recover: Run | None = None
+
+    def select(self, request: Request) -> Action:
+        """Return the form of this action that matches the request's credential."""
+        if self.recover is None or not request.data.get(OPERATION_TOKEN):
+            return self
+        return replace(self, run=self.recover, guard=Guard.RECOVERY, recover=None)

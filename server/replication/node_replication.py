@@ -23,13 +23,17 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.names import paced
 from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
+from holdfast.server.audit import Auditing
 from holdfast.server.config import NodeConfig
 from holdfast.server.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.activation import read_api_authority
 from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
+from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.replication.readiness import Readiness
+from holdfast.server.replication.recovery_log import RecoveryLog
+from holdfast.server.sys.recovery import RecoveryPaths
 from holdfast.server.sys.replication import ReplicationPaths
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.metrics import Metrics
@@ -160,11 +164,24 @@ class NodeReplication(Replication):
         connect_watches(self, self._raft, watches)
         forget_after_restores(self._raft, core)
 
-    def mounts(self, seal: SealManager, event: Callable[..., None]) -> Sequence[SystemMount]:
-        """Return the `sys/replication` mount."""
+    def mounts(self, seal: SealManager, auditing: Auditing) -> Sequence[SystemMount]:
+        """Return the `sys/replication` and `sys/recovery` mounts."""
+        event, runtime = auditing.event, self._runtime
+        log = RecoveryLog(Path(self._config.data_dir), event, runtime)
+        tokens = OperationTokens(self._proposing, seal, log, runtime)
+        recovery = RecoveryPaths(
+            tokens,
+            replication=self,
+            devices=auditing.devices,
+            consensus=self._proposing,
+            barrier=lambda: seal.barrier,
+            event=event,
+            runtime=runtime,
+        )
         paths = ReplicationPaths(
             self,
             readiness=self.readiness,
+            tokens=tokens,
             raft=self._raft,
             consensus=self._proposing,
             seal=seal,
@@ -173,7 +190,7 @@ class NodeReplication(Replication):
             check_members=self.check_members,
             runtime=self._runtime,
         )
-        return paths.mounts()
+        return [*paths.mounts(), *recovery.mounts()]
 
     def is_secondary(self) -> bool:
         """Return whether this cluster is a DR or performance secondary."""

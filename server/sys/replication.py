@@ -10,11 +10,10 @@ import msgspec
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import unsent
-from holdfast.cluster.replication.records import Mode, ReplicationState
+from holdfast.cluster.replication.records import Mode, ReplicationState, Role
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
@@ -30,14 +29,14 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.node_actions import OPERATION_TOKEN
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.gaps import find_gaps
-from holdfast.server.replication.operation_token import CEREMONY_PATH, OperationTokens
+from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.replication.promotion import Promoter
 from holdfast.server.replication.readiness import Readiness
 from holdfast.server.replication.revocation import revoke_secondary
@@ -46,7 +45,6 @@ from holdfast.server.replication.status import status_of
 from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.join import Attempts
-from holdfast.server.sys.token_ceremony import TokenCeremony
 from holdfast.server.sys.unsent import UnsentPaths
 from holdfast.storage.transaction import Transaction
 
@@ -86,8 +84,13 @@ _ENABLE = _PRIMARY | {
         "This cluster's name, to confirm that its secrets will be replaced. Required if it has secrets.", default=""
     ),
 }
-_OPERATION = Text("A DR operation token, generated with this cluster's unseal keys.", required=True, secret=True)
-_OPERATION_ONLY = {"dr_operation_token": _OPERATION}
+_CONFIRM = {
+    "no_secondary_promoted": Boolean(
+        "Confirms that no secondary was or will be promoted. Required with an operation token while"
+        " stop_writes_after is set.",
+        default=False,
+    )
+}
 _PROMOTE = {
     "force": Boolean(
         "Promote even if the data is from an earlier primary or failed the readiness check.", default=False
@@ -117,6 +120,7 @@ class ReplicationPaths:
         replication: Replication,
         *,
         readiness: Readiness,
+        tokens: OperationTokens,
         raft: RaftNode,
         consensus: Consensus,
         seal: SealManager,
@@ -153,27 +157,19 @@ class ReplicationPaths:
         )
         self._unsent = UnsentPaths(replication, changes, event)
         replication.transitions.find_gaps = self._gap_prefixes
-        self._tokens = OperationTokens(consensus, lambda: seal.barrier, runtime)
-        ceremony = GenerateRoot(
-            consensus,
-            seal,
-            make_token=self._tokens.make,
-            token_chars=TOKEN_CHARS,
-            runtime=runtime,
-            path=CEREMONY_PATH,
-            what="generation of an operation token",
-            begin="holdfast operator generate-root -dr-token -init",
-        )
-        self._ceremony = TokenCeremony(ceremony, lambda: event("operation_token_generated"))
+        self._tokens = tokens
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the `sys/replication` mount."""
         read, update, delete = Operation.READ, Operation.UPDATE, Operation.DELETE
-        shares, nothing = Guard.SHARES, Guard.NOTHING
+        nothing = Guard.NOTHING
         status = {read: act(self._status, "Read the replication status.", guard=nothing, on_leader=True)}
 
         def change(run: Any, help: str, fields: Any = None, **how: Any) -> dict[Operation, Any]:  # noqa: A002
             return {update: act(run, help, fields, **how)}
+
+        def recovery(run: Any, help: str, fields: Any = None, guard: Guard = Guard.TOKEN) -> dict[Operation, Any]:  # noqa: A002
+            return {update: self._tokens.act(run, help, fields, guard=guard)}
 
         def of_both(mode: str) -> list[PathSpec]:
             """Return the paths that DR and performance replication have in common."""
@@ -187,7 +183,7 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     f"{mode}/primary/demote",
-                    change(self._demote, "Demote this primary to a secondary."),
+                    recovery(self._demote, "Demote this primary to a secondary."),
                     "Turns this primary into a secondary, as in a planned failover.",
                     sudo=True,
                 ),
@@ -205,7 +201,7 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     f"{mode}/primary/revoke-secondary",
-                    change(self._revoke, "Revoke a secondary or its unused token.", {"id": _ID}),
+                    recovery(self._revoke, "Revoke a secondary or its unused token.", {"id": _ID} | _CONFIRM),
                     "Revokes a secondary's access to this primary.",
                     sudo=True,
                 ),
@@ -223,36 +219,33 @@ class ReplicationPaths:
                 ),
             ]
 
-        by_shares = {"dr": (shares, _OPERATION_ONLY, False), "performance": (Guard.TOKEN, {}, True)}
-
         def of_secondary(mode: str) -> list[PathSpec]:
-            """Return the secondary's paths. DR paths require an operation token, performance paths a sudo token."""
-            guard, given, sudo = by_shares[mode]
+            """Return the secondary's paths. All take an operation token; performance paths also take a sudo token."""
+            sudo = mode == "performance"
+            guard = Guard.TOKEN if sudo else Guard.RECOVERY
             return [
                 PathSpec(
                     f"{mode}/secondary/promote",
-                    change(self._promote, "Promote this secondary to primary.", given | _PROMOTE, guard=guard),
+                    recovery(self._promote, "Promote this secondary to primary.", _PROMOTE, guard),
                     "Fails over to this secondary by making it a primary.",
                     sudo=sudo,
                 ),
                 # A separate path, because 0.2.0 would ignore an unknown `dry_run` parameter and promote.
                 PathSpec(
                     f"{mode}/secondary/promote-dry-run",
-                    change(self._dry_run, "Check whether a promotion would work.", given, guard=guard),
+                    recovery(self._dry_run, "Check whether a promotion would work.", guard=guard),
                     "Decrypts every record, loads the mount tables and reports the warnings of a promotion.",
                     sudo=sudo,
                 ),
                 PathSpec(
                     f"{mode}/secondary/update-primary",
-                    change(self._update, "Replicate from a different primary.", given | _UPDATE, guard=guard),
+                    recovery(self._update, "Replicate from a different primary.", _UPDATE, guard),
                     "Points this secondary at a new primary, such as after a failover.",
                     sudo=sudo,
                 ),
                 PathSpec(
                     f"{mode}/secondary/disable",
-                    change(
-                        self._leave, "Disable replication on this secondary, and keep its data.", given, guard=guard
-                    ),
+                    recovery(self._leave, "Disable replication on this secondary, and keep its data.", guard=guard),
                     "Stops this secondary from replicating from its primary. Its data is retained.",
                     sudo=sudo,
                 ),
@@ -288,10 +281,10 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     "dr/primary/config",
-                    change(
+                    recovery(
                         self._configure,
                         "Configure how long a primary accepts writes without contact with its secondaries.",
-                        _CONFIG,
+                        _CONFIG | _CONFIRM,
                     ),
                     "The DR primary's fencing setting, which stops writes while secondaries are unreachable.",
                     sudo=True,
@@ -311,10 +304,7 @@ class ReplicationPaths:
                     "Internal: a new secondary calls this path during activation.",
                 ),
                 *self._unsent.paths(),
-                *self._ceremony.paths(
-                    "Generates a DR operation token from a quorum of unseal keys.",
-                    "dr/secondary/generate-operation-token/",
-                ),
+                *self._tokens.ceremony_paths("dr/secondary/generate-operation-token/"),
             )
         ]
 
@@ -355,8 +345,19 @@ class ReplicationPaths:
                     " once per second",
                     field="stop_writes_after",
                 )
+            self._check_confirmed(ctx)
             await self._replication.transitions.stop_writes_after(after_s)
         return Response(data=self._status_of(Mode.DR))
+
+    def _check_confirmed(self, ctx: ActionContext) -> None:
+        """Raise FailedPrecondition if an operation token would lift a fence without the operator's confirmation."""
+        current = self._replication.state_tracker.current
+        fences = current is not None and current.role is Role.PRIMARY and current.stop_writes_after_s
+        if fences and ctx.data[OPERATION_TOKEN] and not ctx.data["no_secondary_promoted"]:
+            raise FailedPrecondition(
+                "this lifts the fence, so there would be two primaries if a secondary was promoted: make sure that"
+                " none was or will be, then add no_secondary_promoted=true (-no-secondary-promoted)"
+            )
 
     async def _invite(self, ctx: ActionContext) -> Response:
         ttl_s = min(ctx.data["ttl"] or TTL_S_DEFAULT, TTL_S_MAX)
@@ -381,6 +382,7 @@ class ReplicationPaths:
         return Response()
 
     async def _revoke(self, ctx: ActionContext) -> Response:
+        self._check_confirmed(ctx)
         warnings = await revoke_secondary(ctx.data["id"], self._replication, self._raft, self._seal, self._runtime)
         self._event("secondary_revoked", secondary=ctx.data["id"])
         return Response(warnings=warnings)
@@ -444,10 +446,9 @@ class ReplicationPaths:
         return Response(data={"secondary_public_key": await self._enrolment.public_key()})
 
     async def _check_operation(self, ctx: ActionContext) -> Mode:
-        """Check the DR operation token, on the paths that take one, and return the kind of secondary to operate on.
+        """Return the kind of secondary to operate on.
 
-        A performance secondary cannot check its own tokens during a full copy from its primary, so it accepts an
-        operation token then.
+        A performance secondary also serves the DR paths during a full copy from its primary.
         """
         mode, state_tracker = _mode(ctx), self._replication.state_tracker
         actual = mode if state_tracker.following is None else state_tracker.following.mode
@@ -455,8 +456,6 @@ class ReplicationPaths:
             raise FailedPrecondition(
                 f"this cluster is a {actual.value} secondary: use the paths under sys/replication/{actual.value}/"
             )
-        if mode is Mode.DR:
-            await self._tokens.check(ctx.data["dr_operation_token"])
         return actual
 
     async def _promote(self, ctx: ActionContext) -> Response:

@@ -264,7 +264,8 @@ def _show_new(app: App, new_shares: NewShares) -> None:
 @click.option(
     "--dr-token",
     is_flag=True,
-    help="Generate a DR operation token, which promotes a secondary, instead of a root token.",
+    help="Generate an operation token instead of a root token. It promotes a secondary, lifts a fence or replaces"
+    " an audit device, and reads no secret.",
 )
 @_nonce
 @pass_app

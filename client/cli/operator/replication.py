@@ -8,6 +8,11 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, hidden, pass_app, yes_option
+from holdfast.client.cli.operation_token_option import (
+    operation_token_parameter,
+    optional_operation_token,
+    required_operation_token,
+)
 from holdfast.client.cli.operator.unsent import unsent
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.text import input_joined, input_line
@@ -29,11 +34,10 @@ _confirm = click.option(
     metavar="CLUSTER",
     help="This cluster's name, to confirm replacing the secrets that it holds.",
 )
-_operation_token = click.option(
-    "--dr-operation-token",
-    default="",
-    metavar="TOKEN",
-    help="Token from `generate-root -dr-token`, or - for standard input. Prompted for if omitted.",
+_no_secondary_promoted = click.option(
+    "--no-secondary-promoted",
+    is_flag=True,
+    help="Confirm that no secondary was or will be promoted. Required to lift a fence with an operation token.",
 )
 
 
@@ -101,8 +105,10 @@ def make_secondary_token(app: App, name: str, performance: bool, ttl: str | None
 
 @replication.command("revoke-secondary", context_settings=SETTINGS)
 @click.argument("name")
+@optional_operation_token
+@_no_secondary_promoted
 @pass_app
-def revoke_secondary(app: App, name: str) -> None:
+def revoke_secondary(app: App, name: str, dr_operation_token: str, no_secondary_promoted: bool) -> None:  # noqa: FBT001
     """Revoke a secondary or its unused activation token.
 
     The secondary keeps the data that it has. Revoking a secondary also rotates the data key and invalidates all batch
@@ -110,29 +116,38 @@ def revoke_secondary(app: App, name: str) -> None:
     -rotate-root-key` afterwards.
 
     \b
-    Example:
+    Examples:
       holdfast operator replication revoke-secondary paris
+      holdfast operator replication revoke-secondary -dr-operation-token=- -no-secondary-promoted paris < token.txt
     """
-    app.write(f"{_DR}/primary/revoke-secondary", {"id": name})
+    app.write(f"{_DR}/primary/revoke-secondary", {"id": name} | _lifting(dr_operation_token, no_secondary_promoted))
     app.print_message(f"Revoked {name}. It receives no further data.")
 
 
 @replication.command("stop-writes-after", context_settings=SETTINGS)
 @click.argument("duration")
+@optional_operation_token
+@_no_secondary_promoted
 @pass_app
-def stop_writes_after(app: App, duration: str) -> None:
+def stop_writes_after(app: App, duration: str, dr_operation_token: str, no_secondary_promoted: bool) -> None:  # noqa: FBT001
     """Stop writes when a secondary is unreachable.
 
     The primary accepts writes only while every secondary has reported within DURATION and at least one secondary has
     received all writes older than DURATION. After half of DURATION without a report, the primary stops changing
     external systems. A promotion waits until the old primary has stopped accepting writes. 0 disables the limit.
 
+    Nobody can log in to a primary that has stopped. Without a valid token, generate an operation token from the unseal
+    keys with `holdfast operator generate-root -dr-token`.
+
     \b
     Examples:
       holdfast operator replication stop-writes-after 30s
       holdfast operator replication stop-writes-after 0
+      holdfast operator replication stop-writes-after -dr-operation-token=- -no-secondary-promoted 0 < token.txt
     """
-    _change(app, "primary/config", {"stop_writes_after": duration})
+    _change(
+        app, "primary/config", {"stop_writes_after": duration} | _lifting(dr_operation_token, no_secondary_promoted)
+    )
 
 
 @replication.command("enable-secondary", context_settings=SETTINGS)
@@ -158,7 +173,7 @@ def enable_secondary(app: App, secondary_token: str | None, performance: bool, c
 
 
 @replication.command(context_settings=SETTINGS)
-@_operation_token
+@required_operation_token
 @_performance
 @click.option(
     "--force",
@@ -193,9 +208,10 @@ def promote(app: App, dr_operation_token: str, performance: bool, force: bool, d
 
 @replication.command(context_settings=SETTINGS)
 @_performance
+@optional_operation_token
 @yes_option
 @pass_app
-def demote(app: App, performance: bool, yes: bool) -> None:  # noqa: FBT001
+def demote(app: App, performance: bool, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT001
     """Demote this primary to a secondary.
 
     Until it is given a new primary or promoted, it serves no requests or, with -performance, only requests that need no
@@ -207,13 +223,15 @@ def demote(app: App, performance: bool, yes: bool) -> None:  # noqa: FBT001
       holdfast operator replication demote -performance
     """
     app.confirm(f"This cluster {'stops accepting writes' if performance else 'stops serving requests'}.", yes=yes)
-    _change(app, "primary/demote", performance=performance)
+    _change(
+        app, "primary/demote", operation_token_parameter(dr_operation_token, required=False), performance=performance
+    )
 
 
 @replication.command("update-primary", context_settings=SETTINGS)
 @click.argument("secondary_token", metavar="[TOKEN]", required=False)
 @_performance
-@_operation_token
+@required_operation_token
 @_confirm
 @pass_app
 def update_primary(
@@ -241,7 +259,7 @@ def update_primary(
 
 
 @replication.command(context_settings=SETTINGS)
-@_operation_token
+@required_operation_token
 @yes_option
 @pass_app
 def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT001
@@ -259,7 +277,7 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
         both = client.logical.read(f"{_BASE}/status").data or {}
         kind = next((kind for kind, state in both.items() if state["mode"] == "secondary"), "")
         if kind == "performance" and dr_operation_token and not both[kind].get("copied", both[kind]["whole"]):
-            kind = "dr"  # during a copy, it accepts an operation token only
+            kind = "dr"  # the only path on which 0.3.0 accepts an operation token
         if kind:
             parameters = _operation(dr_operation_token, kind == "performance")
             client.logical.write(f"{_BASE}/{kind}/secondary/disable", parameters)
@@ -284,8 +302,13 @@ def _secret(argument: str | None, prompt: str) -> str:
 
 
 def _operation(token: str, performance: bool) -> dict[str, Any]:  # noqa: FBT001
-    """Return the DR operation token parameter, which performance replication does not need."""
-    return {} if performance else {"dr_operation_token": _secret(token, "Operation token (will be hidden): ")}
+    """Return the operation token parameter, which is optional for performance replication."""
+    return operation_token_parameter(token, required=not performance)
+
+
+def _lifting(token: str, confirmed: bool) -> dict[str, Any]:  # noqa: FBT001
+    """Return the parameters with which an operation token lifts a fence."""
+    return operation_token_parameter(token, required=False) | ({"no_secondary_promoted": True} if confirmed else {})
 
 
 def _base(performance: bool) -> str:  # noqa: FBT001

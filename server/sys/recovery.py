@@ -1,0 +1,107 @@
+"""`sys/recovery`: the uses of an operation token that do not concern replication."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from uuid import UUID
+
+from holdfast.cluster.raft.consensus import Applied, Consensus
+from holdfast.cluster.replication.replication import Replication
+from holdfast.cluster.replication.state_writer import COMMIT_S
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.audit import table
+from holdfast.core.audit.devices import AuditDevices, chain_key
+from holdfast.core.audit.engine import DEVICE_FIELDS, untested_warnings
+from holdfast.core.audit.hashing import KEY_PATH
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.plugin import Operation, PathSpec, Response
+from holdfast.core.plugin.audit_device import chain_mac
+from holdfast.core.plugin.contract import ActionContext
+from holdfast.core.plugin.times import rfc3339
+from holdfast.proto.errors import Conflict, FailedPrecondition, NotFound
+from holdfast.server.replication.operation_token import OperationTokens
+from holdfast.server.sys import sys_mount
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.transaction import Transaction
+
+
+class RecoveryPaths:
+    """Serves `sys/recovery`. barrier: returns the barrier or raises Sealed. event: records an audit event."""
+
+    def __init__(
+        self,
+        tokens: OperationTokens,
+        *,
+        replication: Replication,
+        devices: AuditDevices,
+        consensus: Consensus,
+        barrier: Callable[[], Barrier],
+        event: Callable[..., None],
+        runtime: Runtime,
+    ) -> None:
+        self._tokens = tokens
+        self._replication = replication
+        self._devices = devices
+        self._consensus = consensus
+        self._barrier = barrier
+        self._event = event
+        self._runtime = runtime
+
+    def mounts(self) -> Sequence[SystemMount]:
+        """Return the `sys/recovery` mount."""
+        replace = self._tokens.act(self._replace_device, "Replace an audit device.", DEVICE_FIELDS)
+        revoke = self._tokens.act(self._revoke_token, "Revoke the operation token.")
+        return [
+            sys_mount(
+                "recovery",
+                "Recovery with an operation token, which is generated from the unseal keys.",
+                PathSpec(
+                    "audit/{device}",
+                    {Operation.UPDATE: replace},
+                    "Replaces an audit device in one step, even if no device can record the request.",
+                    captures={"device": "Path of the enabled audit device, without the trailing slash."},
+                ),
+                PathSpec("revoke-token", {Operation.UPDATE: revoke}, "Revokes the operation token before it expires."),
+            )
+        ]
+
+    async def _replace_device(self, ctx: ActionContext) -> Response:
+        if self._replication.state_tracker.closed:
+            raise FailedPrecondition(
+                "a DR secondary has the audit devices of its primary: replace the device there, or promote this"
+                " cluster first, which needs no audit device"
+            )
+        self._replication.fence.check_writes()
+        name, txn = ctx.fields["device"], Transaction(self._consensus, self._barrier())
+        path, enabled = f"{name}/", table.decode(await txn.get(table.TABLE_PATH))
+        if path in self._devices.declared:
+            raise FailedPrecondition(
+                "the node's configuration declares the audit device at this path: change it there and restart the node"
+            )
+        if path not in enabled:
+            raise NotFound(
+                f"this path has no audit device; those enabled through the API are: {', '.join(enabled) or 'none'}"
+            )
+        device = table.new_device(
+            self._devices.types,
+            type_name=ctx.data["type"] or name,
+            options=ctx.data["options"] or {},
+            description=ctx.data["description"],
+            uuid=str(UUID(bytes=self._runtime.random_bytes(16), version=4)),
+            created=rfc3339(self._runtime.now()),
+        )
+        unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await txn.get(KEY_PATH))))
+        txn.put(table.TABLE_PATH, table.encode(enabled | {path: device}))
+        await self._commit(txn)
+        self._event("audit_device_replaced", device=path, type=device.type)
+        return Response(warnings=untested_warnings(unresponsive))
+
+    async def _revoke_token(self, ctx: ActionContext) -> Response:
+        txn = Transaction(self._consensus, self._barrier())
+        self._tokens.revoke(txn)
+        await self._commit(txn)
+        return Response()
+
+    async def _commit(self, txn: Transaction) -> None:
+        if not isinstance(await self._consensus.propose(txn.batch(), timeout_s=COMMIT_S), Applied):
+            raise Conflict("a concurrent change interfered, and nothing was changed: retry")
