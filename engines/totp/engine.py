@@ -2,12 +2,13 @@
 
 keys/<name>    the key (`Key`)
 used/<name>    the periods whose codes were used, retained while those codes would still be valid
+retired        the recently used codes of replaced and deleted keys, which may be written again
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -51,6 +52,17 @@ _CREATE = {
 _CHECK = {"code": Text("The code to validate.", bytes_max=32, required=True, secret=True)}
 
 
+T = TypeVar("T")
+
+_RETIRED = "retired"
+
+
+class _RetiredCode(msgspec.Struct, frozen=True, array_like=True):
+    name: str
+    code: str
+    expires_at_s: int
+
+
 class _Keys(Folder[Key]):
     def to_response(self, name: str, record: Key) -> dict[str, Any]:  # noqa: ARG002
         """Return the key's settings, without the secret."""
@@ -59,7 +71,7 @@ class _Keys(Folder[Key]):
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a key, if it exists, and its record of used codes."""
-        view.delete(f"used/{ctx.fields['name']}")
+        await _retire_used_codes(ctx, view)
         return await super().delete(ctx, view)
 
 
@@ -107,8 +119,8 @@ class TotpEngine:
         else:
             secret = secret_of(data["key"], "key")
         key = _key(data, secret)
+        await _retire_used_codes(ctx, view)
         _KEYS.save(ctx, view, key)
-        view.delete(f"used/{ctx.fields['name']}")
         if not (data["generate"] and data["exported"]):
             return Response()
         return Response(data=key.to_response(data["qr_size"]))
@@ -126,7 +138,8 @@ class TotpEngine:
         if period is None:
             return Response(data={"valid": False})
         used = await _load_used_periods(ctx, view)
-        if period in used:
+        retired = {(entry.name, entry.code) for entry in await _load_retired_codes(ctx, view)}
+        if period in used or (ctx.fields["name"], code) in retired:
             raise FailedPrecondition("code already used; wait until the next time period")
         recent = [used_period for used_period in used if used_period >= key.period_at(ctx.now) - key.skew]
         view.put(f"used/{ctx.fields['name']}", msgspec.msgpack.encode([*recent, period]))
@@ -159,11 +172,30 @@ def _key(data: Mapping[str, Any], secret: bytes) -> Key:
     )
 
 
+async def _retire_used_codes(ctx: HandlerContext, view: StorageView) -> None:
+    """Move the used codes of a key that is about to be replaced or deleted to the mount's retired codes."""
+    name, used = ctx.fields["name"], await _load_used_periods(ctx, view)
+    if not used:
+        return
+    key = await _KEYS.load(ctx, view)
+    codes = [_RetiredCode(name, key.code(period), (period + 2) * key.period_s) for period in used]  # skew is at most 1
+    view.put(_RETIRED, msgspec.msgpack.encode([*await _load_retired_codes(ctx, view), *codes]))
+    view.delete(f"used/{name}")
+
+
+async def _load_retired_codes(ctx: HandlerContext, view: StorageView) -> list[_RetiredCode]:
+    codes = _decode(await view.get(_RETIRED), list[_RetiredCode])
+    return [code for code in codes if code.expires_at_s > ctx.now.timestamp()]
+
+
 async def _load_used_periods(ctx: HandlerContext, view: StorageView) -> list[int]:
-    record = await view.get(f"used/{ctx.fields['name']}")
+    return _decode(await view.get(f"used/{ctx.fields['name']}"), list[int])
+
+
+def _decode(record: bytes | None, type_: type[list[T]]) -> list[T]:
     if record is None:
         return []
     try:
-        return msgspec.msgpack.decode(record, type=list[int])
+        return msgspec.msgpack.decode(record, type=type_)
     except MALFORMED:
         raise Corruption("the record of a key's used codes is corrupt: restore this node from its peers") from None

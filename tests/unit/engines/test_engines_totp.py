@@ -114,3 +114,21 @@ async def test_what_is_no_key_is_refused(data: dict[str, object]) -> None:
     with pytest.raises(InvalidArgument) as refusal:
         await (await totp()).ask("update", "totp/keys/a", data)
     assert KEY not in str(refusal.value)
+
+
+@pytest.mark.parametrize("between", [[], ["delete"], ["replace"], ["replace", "delete"]])
+async def test_used_code_stays_used_when_its_key_is_written_again(between: list[str]) -> None:
+    node = await totp()
+    await node.ask("update", "totp/keys/a", {"key": KEY})
+    code = await node.ask("read", "totp/code/a")
+    assert await node.ask("update", "totp/code/a", code) == {"valid": True}
+    if "replace" in between:
+        await node.ask("update", "totp/keys/a", {"key": base64.b32encode(bytes(20)).decode()})
+        assert await node.ask("update", "totp/code/a", await node.ask("read", "totp/code/a")) == {"valid": True}
+    if "delete" in between:
+        await node.ask("delete", "totp/keys/a")
+    await node.ask("update", "totp/keys/a", {"key": KEY})
+    node.time += 30
+    with pytest.raises(FailedPrecondition, match="already used"):
+        await node.ask("update", "totp/code/a", code)
+    assert await node.ask("update", "totp/code/a", await node.ask("read", "totp/code/a")) == {"valid": True}
