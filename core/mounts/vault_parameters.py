@@ -224,9 +224,34 @@ An auth method's type has the prefix "auth/".
 """
 
 
+_STRICT_IP = Rejected("token_strictly_bind_ip", "use token_bound_cidrs")
+
+OPENBAO_RESTRICTIONS: Mapping[str, Sequence[Rejected]] = {
+    **{mount: (_STRICT_IP,) for mount in CLASSIFICATION if mount.startswith("auth/")},
+    **dict.fromkeys(
+        ("auth/jwt", "auth/oidc"),
+        (_STRICT_IP, Rejected("override_allowed_server_names", "the provider's certificate must name its URL's host")),
+    ),
+    "sys": (
+        Rejected("expiration ttl", "policies do not expire", paths="policy/* policies/acl/*"),
+        Rejected("cas cas_required", "policies have no versions", paths="policy/* policies/acl/*"),
+    ),
+    "kv": (Rejected("metadata_cas metadata_cas_required", "metadata has no versions", paths="config metadata/*"),),
+    "pki": (
+        Rejected("allowed_ip_sans_cidr", "set allow_ip_sans=false, or permitted_ip_ranges on the issuer"),
+        Rejected("not_before_bound not_after_bound", "max_ttl limits the validity period", accepts=("permit",)),
+        Rejected("not_before", "use not_before_duration"),
+    ),
+    "ssh": (Rejected("issuer_ref", "a mount has one CA", accepts=("default",)),),
+    "transit": (Rejected("associated_data", "a data key is encrypted without it", paths="datakey/*"),),
+}
+"""The parameters that OpenBao 2.6 has in addition to Vault's, and that restrict something."""
+
+
 def classify(mount: str, pattern: str, name: str) -> Classification | None:
-    """Return the entry for an undeclared parameter, or None if Vault does not have the parameter either.
+    """Return the entry for an undeclared parameter, or None if it is neither Vault's nor a restriction of OpenBao's.
 
     mount: a key of CLASSIFICATION. pattern: the path's pattern, relative to the mount.
     """
-    return next((entry for entry in CLASSIFICATION.get(mount, ()) if entry.covers(name, pattern)), None)
+    entries = (*CLASSIFICATION.get(mount, ()), *OPENBAO_RESTRICTIONS.get(mount, ()))
+    return next((entry for entry in entries if entry.covers(name, pattern)), None)

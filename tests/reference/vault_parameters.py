@@ -1,6 +1,6 @@
 """The page of Vault's parameters that Holdfast rejects or ignores."""
 
-from holdfast.core.mounts.vault_parameters import CLASSIFICATION, Classification, Rejected
+from holdfast.core.mounts.vault_parameters import CLASSIFICATION, OPENBAO_RESTRICTIONS, Classification, Rejected
 from reference.markdown import literal, page, prose, table
 
 INTRODUCTION = """\
@@ -12,14 +12,15 @@ Every parameter in the OpenAPI document of Vault 1.21, on a path that Holdfast s
 | rejected | The request fails with status 400, unless the value is empty, false, zero or one of those listed. |
 | ignored | Ignoring it cannot widen access. The response has a warning that names it. |
 
-A parameter that Vault does not know either is ignored with a warning. The gRPC API, and therefore the `holdfast`
-command, rejects every parameter that is not implemented, unless its value is empty."""
+The restrictions that only OpenBao has are rejected too. Any other parameter is ignored with a warning. The gRPC API,
+and therefore the `holdfast` command, rejects every parameter that is not implemented, unless its value is empty."""
 
 
 def pages() -> dict[str, str]:
     """Return the page, by file name."""
     sections = [
-        f"## `{mount}/`\n" + table(["parameters", "class", "reason"], map(_row, entries))
+        f"## `{mount}/`\n"
+        + table(["parameters", "class", "reason"], map(_row, (*entries, *OPENBAO_RESTRICTIONS.get(mount, ()))))
         for mount, entries in CLASSIFICATION.items()
     ]
     return {"vault-parameters.md": page("Vault parameters that are not implemented", INTRODUCTION, *sections)}
