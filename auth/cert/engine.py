@@ -7,11 +7,13 @@ crls/, revoked/   CRLs (`crls.py`)
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from holdfast.auth.cert import bindings
 from holdfast.auth.cert import crls as lists
@@ -21,6 +23,7 @@ from holdfast.auth.common.http_client import check_http_url
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -45,6 +48,8 @@ _REFUSED = "the client certificate is missing, or no role accepts it"
 _PEM_BYTES_MAX = 64 * 1024
 _ISSUER = "certificate_issuer"
 """Recorded with a token: the name of the client certificate's CA, as hexadecimal DER."""
+_KEY = "certificate_key"
+"""Recorded with a token: the SHA-256 of the client certificate's public key."""
 
 _CONFIG: Mapping[str, Field] = {
     "disable_binding": Boolean(
@@ -129,9 +134,9 @@ class CertMethod:
     ) -> Login | None:
         """Re-evaluate a login for token renewal.
 
-        The client must present a certificate with the same common name and authority key ID as at login. With
-        disable_binding it need not present one; the serial number recorded at login is checked against the CRLs
-        instead.
+        The client must present a certificate with the same common name and authority key ID as at login, and with the
+        same key if the node forbids insecure settings. With disable_binding it need not present one; the serial number
+        recorded at login is checked against the CRLs instead.
         """
         name, config = metadata.get("cert_name", ""), await _SETTINGS.load(view)
         role = await _ROLES.load(view, name)
@@ -150,10 +155,7 @@ class CertMethod:
                 await _check(ctx, view, role, presented)
             except LoginRejected:
                 presented = None
-            same = ("common_name", "authority_key_id")
-            if presented is None or any(
-                bindings.metadata(role, name, presented)[key] != metadata.get(key) for key in same
-            ):
+            if presented is None or not _is_same_holder(role, presented, metadata):
                 raise FailedPrecondition(
                     "renewal requires the client certificate that was used to log in, but it is missing,"
                     " different or no longer accepted by the role: log in again"
@@ -179,6 +181,20 @@ class CertMethod:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Refresh one CRL that is due."""
         return await lists.fetch_next(context, view, self.authorities)
+
+
+def _is_same_holder(role: Role, presented: ClientCertificate, recorded: Mapping[str, str]) -> bool:
+    """Return whether a certificate may renew the token of a login that recorded this metadata."""
+    same = ["common_name", "authority_key_id"]
+    if insecure.is_forbidden():
+        same.append(_KEY if _KEY in recorded else "serial_number")  # 0.3.0 and Vault did not record the key
+    current = {**bindings.metadata(role, "", presented), _KEY: _key_digest(presented)}
+    return all(current[name] == recorded.get(name) for name in same)
+
+
+def _key_digest(presented: ClientCertificate) -> str:
+    key = presented.certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return hashlib.sha256(key).hexdigest()
 
 
 def _client_certificate(ctx: HandlerContext) -> ClientCertificate:
@@ -211,7 +227,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             presented.name,
             display_name=role.display_name or name,
             metadata=said,
-            known={_ISSUER: presented.certificate.issuer.public_bytes().hex()},
+            known={_ISSUER: presented.certificate.issuer.public_bytes().hex(), _KEY: _key_digest(presented)},
             alias_metadata=said if kept else {},
             case_insensitive="/" not in presented.name,  # the path of a URI, such as a SPIFFE ID, is case-sensitive
         )

@@ -27,13 +27,18 @@ from holdfast.cluster.seal.ceremony import (
 )
 from holdfast.cluster.seal.recipients import Recipients
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import Conflict, InvalidArgument
+from holdfast.common import insecure
+from holdfast.proto.errors import Conflict, InvalidArgument, PermissionDenied
 from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
 
 PATH = "cluster/ceremony/generate-root"
 
 OTP_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+
+PROTECTED_S = 600
+"""How long after its start a root token generation cannot be cancelled without a token, if the node forbids insecure
+settings. The protection ends so that a generation that somebody else started cannot lock the key holders out."""
 
 _WHAT = "root token generation"
 _BEGIN = "holdfast operator generate-root -init"
@@ -99,6 +104,8 @@ class GenerateRoot:
         self._runtime = runtime
         self._shares = ShareCollector(runtime.random_bytes)
         self._lock = asyncio.Lock()
+        self._is_root = path == PATH
+        self._protected_until_s = 0.0
         self._store = CeremonyStore(path, RootRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
     def forget(self) -> None:
@@ -133,6 +140,7 @@ class GenerateRoot:
             )
             self._store.put(view, view.record)
             await self._commit(view)
+            self._protected_until_s = self._runtime.monotonic() + PROTECTED_S
             return msgspec.structs.replace(self._status(view), otp=generated_otp)
 
     async def submit_share(self, nonce: str, text: str) -> RootStatus:
@@ -151,11 +159,17 @@ class GenerateRoot:
             del share_key  # only its validity matters
             return await self._generate(view, record)
 
-    async def cancel(self) -> RootStatus:
-        """Cancel the ceremony. Raise FailedPrecondition if none is in progress."""
+    async def cancel(self, *, anonymous: bool = False) -> RootStatus:
+        """Cancel the ceremony. Raise FailedPrecondition if none is in progress, and PermissionDenied (PROTECTED_S)."""
         async with self._lock:
             view = await self._store.open()
             self._active_record(view)
+            left_s = self._protected_until_s - self._runtime.monotonic()
+            if anonymous and self._is_root and left_s > 0 and insecure.is_forbidden():
+                raise PermissionDenied(
+                    f"{insecure.FORBIDDEN}, so the {self._what} cannot be cancelled without a token for another"
+                    f" {left_s:.0f} s: wait, or run `holdfast delete sys/generate-root-token/attempt` with a token"
+                )
             self._store.delete(view)
             await self._commit(view)
             self.forget()

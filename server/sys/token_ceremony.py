@@ -7,6 +7,7 @@ Requests and responses contain key shares, one-time pads and encoded tokens. Nev
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
@@ -55,7 +56,7 @@ class TokenCeremony:
         attempt = {
             Operation.READ: act(self._status, "Read the progress of the token generation.", guard=guard),
             Operation.UPDATE: act(self._begin, "Start generating a token.", _BEGIN, guard=guard),
-            Operation.DELETE: act(self._cancel, "Cancel the token generation.", guard=guard),
+            Operation.DELETE: act(partial(self._cancel, guard), "Cancel the token generation.", guard=guard),
         }
         give = act(self._submit_share, "Submit a key share.", GIVEN, guard=guard)
         return [
@@ -75,8 +76,8 @@ class TokenCeremony:
     async def _status(self, ctx: ActionContext) -> Response:
         return generate_root_response(await self._ceremony.status())
 
-    async def _cancel(self, ctx: ActionContext) -> Response:
-        return generate_root_response(await self._ceremony.cancel())
+    async def _cancel(self, guard: Guard, ctx: ActionContext) -> Response:
+        return generate_root_response(await self._ceremony.cancel(anonymous=guard is not Guard.TOKEN))
 
     async def _submit_share(self, ctx: ActionContext) -> Response:
         status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from holdfast.common import insecure
 from holdfast.core.plugin.contract import Caller
 from holdfast.core.policy import templates
 from holdfast.proto.errors import InvalidArgument
@@ -27,18 +28,22 @@ def expand(text: str, caller: Caller) -> str | None:
 def expand_list(text: str, caller: Caller) -> list[str]:
     """Render a stored template whose value may be a comma-separated list. Return [] if it cannot be rendered.
 
-    Only a template that consists of one metadata directive yields several items. Elsewhere a comma makes the value
-    unusable: a user who can choose the name "me,root" must not become "root", nor escape a prefix.
+    Only a template that consists of one metadata directive yields several items, and only if the node allows insecure
+    settings. Elsewhere a comma makes the value unusable: a user who can choose the name "me,root" must not become
+    "root", nor escape a prefix.
     """
     value = expand(text, caller)
     if value is None or "," not in value:
         return [value] if value else []
     template = templates.parse(text)
     match template.parts if template else None:
-        case None | (templates.Directive(member="metadata" | "custom_metadata"),):
-            return [item.strip() for item in value.split(",") if item.strip()]
+        case None:
+            is_list = True
+        case (templates.Directive(member="metadata" | "custom_metadata"),):
+            is_list = not insecure.is_forbidden()
         case _:
-            return []
+            is_list = False
+    return [item.strip() for item in value.split(",") if item.strip()] if is_list else []
 
 
 def check_template(field: str, text: str, *, enabled: bool | None) -> str:

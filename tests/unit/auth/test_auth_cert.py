@@ -20,6 +20,7 @@ from support.feature_levels import set_level
 
 from holdfast.auth.cert import CertMethod, crls
 from holdfast.auth.cert.revocation import check_ocsp
+from holdfast.common import insecure
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -393,3 +394,15 @@ async def test_renewal_without_binding_fails_after_the_certificate_is_revoked(au
     await node.ask("update", "auth/token/renew-self", token=valid)
     with pytest.raises(FailedPrecondition, match="was revoked"):
         await node.ask("update", "auth/token/renew-self", token=revoked)
+
+
+async def test_renewal_needs_the_same_key_if_insecure_settings_are_forbidden(
+    authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await node_with(authority)
+    held = authority.issue()
+    token = (await login(node, held))["client_token"]
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    assert await node.auth("auth/token/renew-self", {}, token=token, certificates=held.chain)
+    with pytest.raises(FailedPrecondition, match="client certificate"):
+        await node.auth("auth/token/renew-self", {}, token=token, certificates=authority.issue().chain)

@@ -9,6 +9,7 @@ from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.ssh_samples import PUBLIC
 
+from holdfast.common import insecure
 from holdfast.core.request import Response
 from holdfast.engines.ssh import SshEngine, otp
 from holdfast.engines.ssh import role as ca_role
@@ -196,7 +197,7 @@ async def test_default_user_may_list_several_users() -> None:
     ],
 )
 async def test_only_a_whole_metadata_value_expands_to_several_users(
-    template: str, principals: list[bytes] | None
+    template: str, principals: list[bytes] | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = await ssh(USERS)
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
@@ -212,6 +213,9 @@ async def test_only_a_whole_metadata_value_expands_to_several_users(
     if principals:
         assert (await certificate(node)).valid_principals == principals
         assert (await certificate(node, valid_principals="root")).valid_principals == [b"root"]
+        monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+        with pytest.raises(InvalidArgument, match="valid_principals"):
+            await certificate(node, valid_principals="root")
     else:
         for requested in ("", "root"):
             with pytest.raises(InvalidArgument, match="valid_principals"):

@@ -19,11 +19,13 @@ from holdfast.cluster.seal.records import SEAL_KEY, decode_config
 from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.shares import Shares, decode
+from holdfast.common import insecure
 from holdfast.proto.errors import (
     FailedPrecondition,
     InvalidArgument,
     NotLeader,
     OutcomeUnknown,
+    PermissionDenied,
     Sealed,
     ShareRejected,
     Unavailable,
@@ -363,3 +365,19 @@ def test_nothing_of_a_ceremony_prints_a_secret() -> None:
         rekey.RekeyRecord(nonce="", shares=1, threshold=1, verify=True, recipients=Recipients("age", ("k",))),
     ]
     assert not [thing for thing in shown if "secret" in repr(thing)]
+
+
+async def test_cancelling_a_new_root_generation_needs_a_token_if_insecure_settings_are_forbidden(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    async with rekeying() as (consensus, manager, _, _):
+        ceremony = root_of(consensus, manager)
+        nonce = (await ceremony.init(otp="", recipients=None)).nonce
+        with pytest.raises(PermissionDenied, match="without a token"):
+            await ceremony.cancel(anonymous=True)
+        assert (await ceremony.status()).nonce == nonce
+        assert not (await ceremony.cancel()).nonce
+        monkeypatch.setattr(generate_root, "PROTECTED_S", 0)
+        await ceremony.init(otp="", recipients=None)
+        assert not (await ceremony.cancel(anonymous=True)).nonce
