@@ -169,6 +169,11 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     heirs: tuple[Site, ...] = ()
 
 
+def former_primary_id(site: Site) -> str:
+    """Return the secondary ID that a promoted cluster gives to the primary that it replaced."""
+    return f"{site.name or 'primary'}-{site.cluster_id[:8]}"
+
+
 class Invitation(msgspec.Struct, frozen=True, kw_only=True):
     """An unused secondary token.
 
@@ -225,7 +230,8 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
     primary: on a secondary; None while it has no primary.
     secondary_id: this cluster's ID at its primary.
     mode: on a secondary.
-    announce_to: on a primary, the IDs of the secondaries that do not yet know of its promotion.
+    announce_to: on a primary, the IDs of the secondaries that do not yet know of its promotion. A demoted
+        primary keeps them for its next promotion.
     siblings: on a secondary, its primary's other secondaries, which become its own in a promotion.
     stop_writes_after_s: the fencing limit; 0 disables fencing. A secondary stores its primary's limit, and applies it
         when it is promoted.

@@ -23,7 +23,16 @@ from holdfast.cluster.replication.deletions import DeletionJournal
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.fencing import Fence
 from holdfast.cluster.replication.receiver import Receiver
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Filter, Mode, ReplicationState, Role, Site
+from holdfast.cluster.replication.records import (
+    REPLICATION_STATE_KEY,
+    Filter,
+    Mode,
+    ReplicationState,
+    Role,
+    Secondary,
+    Site,
+    former_primary_id,
+)
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
@@ -38,6 +47,9 @@ from holdfast.storage.batch import Batch, Precondition
 
 ANNOUNCED_EVERY_S = 2.0
 """How often a promoted cluster tries to contact its old primary."""
+
+REMINDED_EVERY_S = 5.0
+"""How often a primary repeats its announcement to a former primary that has not reported for as long."""
 
 RESPONSE_TIMEOUT_S = 10.0
 
@@ -90,6 +102,7 @@ class Replication:
             for name, step in loops.items()
         ]
         self._loops.append(LeaderLoop("replication epochs", self._settle, runtime=runtime, on_failure=on_failure))
+        self._loops.append(LeaderLoop("former primaries", self._remind, runtime=runtime, on_failure=on_failure))
         self._deletions = DeletionJournal(raft, self.state_tracker)
         self._siblings_reached = 0
         self._loops.append(
@@ -318,6 +331,27 @@ class Replication:
         heard = self.source.heard.get(name)
         if heard is not None and any(entry.id == replication_state.epoch.id for entry in heard.report.epochs):
             return True
+        return await self._send_announcement(replication_state, target)
+
+    async def _remind(self) -> float:
+        """Announce the promotion to each former primary that does not report, even if it has acknowledged it before.
+
+        It may have been restored from a snapshot or from disks on which it is still the primary.
+        """
+        replication_state, now_s = self.state_tracker.current, self._runtime.monotonic()
+        if replication_state is not None and replication_state.role is Role.PRIMARY and self._raft.leader_term():
+            reporting = {name for name, heard in self.source.heard.items() if now_s - heard.at_s < REMINDED_EVERY_S}
+            silent = (
+                entry
+                for entry in replication_state.secondaries
+                if entry.id == former_primary_id(entry.site)
+                and entry.id not in (*reporting, *replication_state.announce_to)
+            )
+            await asyncio.gather(*(self._send_announcement(replication_state, entry) for entry in silent))
+        return REMINDED_EVERY_S
+
+    async def _send_announcement(self, replication_state: ReplicationState, target: Secondary) -> bool:
+        name, pending = target.id, target.id in replication_state.announce_to
         history = epochs.for_announcement(replication_state.epochs)
         message = wire.Supersede(history, self.site(), target.id, target.mode, timelines.own(self._raft.state))
         remote = RemotePrimary(self._network, target.site, self._runtime.rng)
@@ -328,7 +362,7 @@ class Replication:
                         node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S
                     )
                 except PrimaryError as trouble:
-                    if trouble.refused and self._apart.get(name) != str(trouble.error):
+                    if pending and trouble.refused and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)
                         _log.error("replication_promoted_apart", cluster=target.site.name, message=str(trouble))
                 else:

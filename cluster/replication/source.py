@@ -19,7 +19,7 @@ from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.extent import Extent, extent_of
 from holdfast.cluster.replication.ranges import Range, Stored, ranges
-from holdfast.cluster.replication.records import ReplicationState, Secondary, Site, reserve_filters
+from holdfast.cluster.replication.records import ReplicationState, Role, Secondary, Site, reserve_filters
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.timeline_writer import TimelineWriter
 from holdfast.cluster.runtime import Runtime
@@ -319,7 +319,8 @@ class Source:
                 "this cluster now follows a promoted cluster: the full copy starts after the secondary's next"
                 " status report"
             )
-        if replication_state.stop_writes_after_s and secondary.id in replication_state.announce_to:
+        fences = replication_state.stop_writes_after_s and replication_state.role is Role.PRIMARY
+        if fences and secondary.id in replication_state.announce_to:
             # With this epoch's data it could be promoted, and the fence does not count it yet.
             raise Unavailable("the primary has not yet recorded that this secondary follows it: wait a few seconds")
         if self._raft.state.applied.index < index:

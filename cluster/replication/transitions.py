@@ -30,6 +30,7 @@ from holdfast.cluster.replication.records import (
     Superseded,
     Timeline,
     encode,
+    former_primary_id,
     reserve_filters,
 )
 from holdfast.cluster.replication.reporter import Reporter
@@ -104,7 +105,7 @@ class Transitions(Secondaries):
     @reevaluated
     async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Stop accepting writes and become a secondary without a primary. Secondaries still receive the last writes."""
-        replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())
+        replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode)
         state, fence = self._raft.state, self._fence()
         here = Bookmark(
             epoch=replication_state.epoch.id,
@@ -119,6 +120,7 @@ class Transitions(Secondaries):
 
     # Secondary
 
+    @reevaluated
     async def follow(
         self,
         site: Site,
@@ -141,6 +143,8 @@ class Transitions(Secondaries):
         timeline: the new primary's.
         """
         async with self._promotion:
+            if self._state_tracker.current is not None and self._state_tracker.following is None:
+                raise FailedPrecondition("this cluster has become a primary meanwhile: demote it first")
             keys_differ = adopt_keys is not None and bool((await adopt_keys()).puts)
             if keys_differ and self._keeps_replicas(mode):
                 raise FailedPrecondition(
@@ -230,7 +234,9 @@ class Transitions(Secondaries):
         assert replication_state is not None
         assert part is not None
         if part.primary is not None:
-            replication_state = await self._store(replication_state.with_following(replace(part, primary=None)))
+            former = _old_primary_as_secondary(part.primary, self._runtime.now_ms(), part.mode)
+            detached = replace(part, primary=None, siblings=(*part.siblings, former))  # a promotion must still reach it
+            replication_state = await self._store(replication_state.with_following(detached))
         await self._roll_back()
         return replication_state
 
@@ -307,6 +313,8 @@ class Transitions(Secondaries):
         since_ms = held.requests_since_ms
         siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
         secondaries = {entry.id: entry for entry in (*siblings, *replication_state.secondaries, *former)}
+        informed = {entry.id for entry in replication_state.secondaries if secondaries[entry.id] is entry}
+        informed.difference_update(replication_state.announce_to)
         own = (
             () if part is replication_state else replication_state.epochs
         )  # so that its own secondaries see a successor
@@ -319,7 +327,7 @@ class Transitions(Secondaries):
             epochs=(*earlier, replace(new, promotion=promotion)),
             secondaries=tuple(secondaries.values()),
             invitations=reserve_filters(entry for entry in part.invitations if entry.id not in secondaries),
-            announce_to=tuple(entry.id for entry in (*former, *siblings) if secondaries[entry.id] is entry),
+            announce_to=tuple(name for name in secondaries if name not in informed),
             requests_since_ms=self._raft.cluster_time_ms if since_ms is None else since_ms,
             upstream=part.upstream,
         )
@@ -528,4 +536,4 @@ def _not_usable() -> FailedPrecondition:
 
 
 def _old_primary_as_secondary(site: Site, now_ms: int, mode: Mode) -> Secondary:
-    return Secondary(id=f"{site.name or 'primary'}-{site.cluster_id[:8]}", site=site, since_ms=now_ms, mode=mode)
+    return Secondary(id=former_primary_id(site), site=site, since_ms=now_ms, mode=mode)

@@ -422,6 +422,8 @@ class ReplicationPaths:
         return await self._take(ctx, token, _mode(ctx))
 
     async def _holds_secrets(self) -> bool:
+        if unsent.exists(self._raft.state):
+            return True
         for mounts in ("shared/mount", "local/mount"):
             if await self._consensus.children(self._seal.barrier.physical(mounts), b"", 1):
                 return True

@@ -8,7 +8,7 @@ from support.two_clusters import clusters, copy
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode, Role
-from holdfast.proto.errors import PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 AT_PRIMARY = {
     "invite": (lambda changes: changes.invite("new", ttl_s=60), lambda state: state.invitations[0].id == "new"),
@@ -45,6 +45,31 @@ async def test_a_command_at_the_secondary_succeeds_while_a_report_is_stored(*, p
         )
         state = secondary.state_tracker.current
         assert (state.role, state.primary) == (Role.PRIMARY if promotes else Role.SECONDARY, None)
+
+
+@virtual
+async def test_update_primary_succeeds_while_a_report_is_stored() -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        secondary = await b.leading()
+        changes, state = secondary.transitions, secondary.state_tracker.current
+        await asyncio.gather(
+            changes._store(replace(state, primary=replace(state.primary, name="renamed"))),
+            changes.follow(state.primary, state.epochs, "new id"),
+        )
+        assert secondary.state_tracker.current.secondary_id == "new id"
+
+
+@virtual
+async def test_update_primary_is_rejected_after_a_concurrent_promotion() -> None:
+    async with clusters("A", "B") as (a, b):
+        await copy(b, a)
+        secondary = await b.leading()
+        changes, state = secondary.transitions, secondary.state_tracker.current
+        _, error = await asyncio.gather(
+            changes.promote(force=False), changes.follow(state.primary, state.epochs, "B"), return_exceptions=True
+        )
+        assert (type(error), secondary.state_tracker.current.role) == (FailedPrecondition, Role.PRIMARY)
 
 
 @virtual
