@@ -49,6 +49,11 @@ def is_retained_keyring(key: bytes) -> bool:
     return key.startswith(MARKER_KEY) and key != MARKER_KEY
 
 
+def retention_put(wrapped: bytes) -> Put:
+    """Return the write that retains a keyring. Its batch must also write `MARKER`."""
+    return Put(MARKER_KEY + frame(hashlib.blake2b(wrapped, digest_size=CLEAR_SEGMENT_BYTES_MAX).digest()), wrapped)
+
+
 def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[tuple[Put, ...]]:
     """Yield batches of writes that save a copy of every keyring which `changes` from the primary would replace.
 
@@ -60,8 +65,7 @@ def retention_puts(state: StateMachine, changes: Iterable[Change]) -> Iterator[t
     puts: list[Put] = []
     size = 0
     for wrapped in dict.fromkeys((current.value, *incoming[:-1])):
-        name = hashlib.blake2b(wrapped, digest_size=CLEAR_SEGMENT_BYTES_MAX).digest()
-        puts.append(Put(MARKER_KEY + frame(name), wrapped))
+        puts.append(retention_put(wrapped))
         size += len(wrapped)
         if size >= PAGE_BYTES:
             yield (MARKER, *puts)

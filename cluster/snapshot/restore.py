@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence
+from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -20,17 +22,19 @@ from holdfast.cluster.raft.quorum import is_majority
 from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
 from holdfast.cluster.replication import records as replication_records
 from holdfast.cluster.replication import timelines
-from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState, Timeline
+from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Mode, ReplicationState, Timeline
 from holdfast.cluster.replication.restored_state import revoked_sites, without_revoked
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
-from holdfast.cluster.seal.retained_keyrings import MARKER_KEY, is_retained_keyring
+from holdfast.cluster.seal.retained_keyrings import MARKER, MARKER_KEY, is_retained_keyring, retention_put
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.cluster.snapshot import merge
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 from holdfast.storage.batch import Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
+from holdfast.storage.keyring import split_link
 from holdfast.storage.keys import CLEAR_NAMES_END
 
 BARRIER_TIMEOUT_S = 10.0
@@ -59,6 +63,17 @@ class Head(msgspec.Struct, frozen=True):
     retained: tuple[bytes, ...] = ()
     replication: ReplicationState | None = None
     timeline: Timeline = ()
+
+
+class _Plan(msgspec.Struct, frozen=True):
+    """How a snapshot is restored."""
+
+    replace_keys: bool = False
+    """Whether the cluster takes the snapshot's seal, keyring and identity."""
+    merge: bool = False
+    """Whether the snapshot is from another cluster of the replication set, so that only its data is restored."""
+    retained: tuple[Put, ...] = ()
+    """The records that add those of its data keys which this cluster lacks."""
 
 
 class Restorer:
@@ -100,12 +115,21 @@ class Restorer:
             self._check_writes()  # fail before the file is distributed
             await self._distribution.fetch(sha256, [holder])
             head = await self._distribution.work(lambda: read_head(self._distribution.spool.path(sha256)))
-            if await self._must_replace_keys(head, force=force):
+            plan = await self._plan(head, force=force)
+            if plan.replace_keys:
                 self._surviving_revocations(head)  # fail before the file is distributed
-            await self._distribution.prepare(sha256, [holder])
+            merged, merged_at = plan.merge, self._key_revisions()
+            if merged:
+                own = merge.own_records(self._raft.state, self._seal.barrier)
+                spool = self._distribution.spool
+                sha256 = await self._distribution.work(partial(merge.merge, spool, sha256, head.metadata, own))
+            await self._distribution.prepare(sha256, [self._node_id if merged else holder])
             prepared, unprepared = await self._prepare_members(sha256)
             marker = await self._consensus.get(MARKER_KEY)
-            replace_keys = await self._must_replace_keys(head, force=force)  # they may have been rotated meanwhile
+            plan = await self._plan(head, force=force)  # the keys may have been rotated meanwhile
+            replace_keys = plan.replace_keys
+            if plan.merge != merged or (merged and merged_at != self._key_revisions()):
+                raise Conflict("the keys changed while the restore was prepared; nothing was restored: try again")
             keyring = await self._consensus.get(KEYRING_KEY)
             assert keyring is not None, "its keys were compared"
             retained = Precondition(MARKER_KEY, 0 if marker is None else marker.revision)
@@ -113,26 +137,76 @@ class Restorer:
             restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision), retained))
             if replace_keys:
                 restoration = self._with_revocations(restoration, head)
+            elif plan.retained:
+                restoration = msgspec.structs.replace(
+                    restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES
+                )
             self._check_writes()
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
             return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))
 
-    async def _must_replace_keys(self, head: Head, *, force: bool) -> bool:
-        """Return whether the file's keys differ from the cluster's.
+    def _key_revisions(self) -> tuple[int, int]:
+        return self._raft.state.revision(KEYRING_KEY), self._raft.state.revision(MARKER_KEY)
 
-        Raise FailedPrecondition if they do and `force` is not set, and always for a file of a higher feature level,
-        which some members may not support.
+    async def _plan(self, head: Head, *, force: bool) -> _Plan:
+        """Decide whose keys the cluster has after the restore.
+
+        Raise FailedPrecondition if the file's keys differ and `force` is not set, and always for a file of a higher
+        feature level, which some members may not support.
         """
         await self._consensus.read_barrier(timeout_s=BARRIER_TIMEOUT_S)
         self._raft.state.feature_level.require(level_of(head.seal), "this snapshot")
+        if (plan := await self._plan_for_replication_set(head, force=force)) is not None:
+            return plan
         problem = await self._key_problem(head)
         if problem and not force:
             raise FailedPrecondition(
                 f"{problem}; nothing was changed. To restore it anyway, with its own keys, add -force: all"
                 " nodes are then sealed, and must be unsealed with the snapshot's key shares"
             )
-        return bool(problem)
+        return _Plan(replace_keys=bool(problem))
+
+    async def _plan_for_replication_set(self, head: Head, *, force: bool) -> _Plan | None:
+        """Plan the restore of a snapshot that another cluster with the same keys saved; None for any other snapshot."""
+        seal, keyring, stored = self._raft.state.values([SEAL_KEY, KEYRING_KEY, REPLICATION_STATE_KEY])
+        if seal is None or keyring is None or decode_config(seal).cluster_id == head.metadata.cluster_id:
+            return None
+        current = None if stored is None else replication_records.decode(stored, ReplicationState)
+        await self._seal.refresh()
+        link = split_link(keyring)[0]  # the snapshot's own link needs the other cluster's root key
+        theirs, *older = (link + split_link(wrapped)[1] for wrapped in (head.keyring, *head.retained))
+        try:
+            with closing(self._seal.open_keyring(theirs, older)) as earlier:
+                ours = self._seal.barrier.keyring
+                related, covered = ours.succeeds(earlier), ours.covers(earlier)
+        except Corruption:
+            related = covered = False
+        name = head.metadata.cluster_name
+        if not related:
+            if current is not None and any(
+                site.cluster_id == head.metadata.cluster_id for site in current.known_sites()
+            ):
+                raise FailedPrecondition(
+                    f"the snapshot is from {name}, which replicates with this cluster, but has keys that this cluster"
+                    f" lacks. A forced restore would make this cluster a second {name}; nothing was changed: restore"
+                    " the snapshot into a new cluster, or disable replication here first"
+                )
+            return None
+        problem = "" if covered else "the snapshot needs data keys that this cluster does not have"
+        if _serves_own_tokens(head.replication):
+            problem = "a performance secondary saved the snapshot, so it has that cluster's tokens and may be filtered"
+        elif _serves_own_tokens(current):
+            problem = f"the snapshot would give this performance secondary the tokens and leases of {name}"
+        if problem and not force:
+            raise FailedPrecondition(
+                f"{problem}; nothing was changed. To restore its data anyway, add -force: this cluster keeps its"
+                " identity and its unseal keys"
+            )
+        if covered:
+            return _Plan(merge=True)
+        level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot of {name} with data keys that were dropped")
+        return _Plan(merge=True, retained=(MARKER, *map(retention_put, dict.fromkeys((theirs, *older)))))
 
     def _with_revocations(self, restoration: Restoration, head: Head) -> Restoration:
         """Return the restore entry's payload, amended so that restoring the snapshot's keys revives no revoked
@@ -251,6 +325,13 @@ def read_head(path: Path) -> Head:
         raise SnapshotDamaged("the snapshot's metadata and its seal name different clusters: use another snapshot")
     retained = tuple(value for key, value in records.items() if is_retained_keyring(key))
     return Head(reader.metadata, records[SEAL_KEY], records[KEYRING_KEY], retained, replication, timeline)
+
+
+def _serves_own_tokens(replication_state: ReplicationState | None) -> bool:
+    """Return whether a cluster is a performance secondary, or the DR secondary of one."""
+    if replication_state is None or (following := replication_state.following) is None:
+        return False
+    return following.mode is Mode.PERFORMANCE or following.upstream is not None
 
 
 def _voters(status: ConsensusStatus) -> Sequence[str]:

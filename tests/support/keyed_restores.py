@@ -31,6 +31,7 @@ async def save(cluster: KeyedCluster) -> bytes:
     return file_of(
         await cluster.snapshot(),
         per_block=50,
+        cluster_name=cluster.name,
         cluster_id=cluster.parts["a"].site().cluster_id,
         index=cluster.raft.state.applied.index,
     )

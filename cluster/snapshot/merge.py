@@ -1,0 +1,77 @@
+"""Combines the data in another cluster's snapshot with this cluster's own records, as a new snapshot file.
+
+The clusters of a replication set share their data keys, so each can restore the others' snapshots. But a snapshot also
+has the records of the cluster that saved it, such as its trusted members and its ceremonies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+
+from holdfast.cluster.raft.state_machine import StateMachine
+from holdfast.cluster.seal import reencryption, usage
+from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
+from holdfast.cluster.snapshot.save import Block, Survey
+from holdfast.cluster.snapshot.spool import Spool
+from holdfast.proto.snapshot_file import (
+    BLOCK_BYTES,
+    CLASSES,
+    SnapshotMetadata,
+    SnapshotReader,
+    SnapshotWriter,
+    encode_record,
+)
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.keys import CLEAR_NAMES_END, KeyClass
+
+Records = Sequence[tuple[bytes, bytes]]
+
+
+def own_records(state: StateMachine, barrier: Barrier) -> Records:
+    """Return the seal, the keyring and this cluster's encrypted records, except those that describe the present data.
+
+    A re-encryption that seemed finished would drop keys that the restored records need.
+    """
+    stale = {barrier.physical(reencryption.PATH), barrier.physical(usage.PATH)}
+    encrypted = [key for key, _ in state.stored_between(CLEAR_NAMES_END, KeyClass.LOCAL.value) if key not in stale]
+    keys = sorted([SEAL_KEY, KEYRING_KEY, *encrypted])
+    return [(key, value) for key, value in zip(keys, state.values(keys), strict=True) if value is not None]
+
+
+def merge(spool: Spool, sha256: bytes, metadata: SnapshotMetadata, own: Records) -> bytes:
+    """Store a file with `own` and the data of a stored file, and return its SHA-256. Blocks.
+
+    Raises SnapshotDamaged and the errors of the spool.
+    """
+    spool.check_space_to_unpack(sha256)
+    survey = Survey()
+    for block in _blocks(spool.path(sha256), own):
+        survey.add(block)
+    seal = decode_config(dict(own)[SEAL_KEY])
+    metadata = replace(metadata, cluster_id=seal.cluster_id, cluster_name=seal.cluster_name, key_set=seal.set_id.hex())
+    writer, incoming = SnapshotWriter(), spool.begin()
+    try:
+        incoming.write(writer.head(survey.applied_to(metadata)))
+        for block in _blocks(spool.path(sha256), own):
+            incoming.write(writer.block(block.data))
+        incoming.write(writer.end())
+        return incoming.keep()
+    finally:
+        incoming.drop()
+
+
+def _blocks(path: Path, own: Records) -> Iterator[Block]:
+    data, counts = bytearray(), dict.fromkeys(CLASSES.values(), 0)
+    with path.open("rb") as file:
+        theirs = (record for record in SnapshotReader(file).records() if record[0] >= KeyClass.LOCAL.value)
+        for key, value in chain(own, theirs):
+            data += encode_record(key, value)
+            counts[CLASSES[key[:1]]] += 1
+            if len(data) >= BLOCK_BYTES:
+                yield Block(bytes(data), counts)
+                data, counts = bytearray(), dict.fromkeys(counts, 0)
+    if data:
+        yield Block(bytes(data), counts)
