@@ -102,6 +102,8 @@ def _cursor_between(previous: str, following: str, listed: list[str]) -> str:
 async def _is_listed(ctx: HandlerContext, view: StorageView, name_filter: NameFilter, name: str) -> bool:
     if name.endswith("/") or await name_filter.is_restricted(name):
         return False
+    if ctx.vault_api and not await name_filter.reveals(name):  # as in Vault, read does not imply list
+        return False
     is_described = not ctx.data["filtered"] and await ctx.allows(Operation.READ, f"metadata/{_path(ctx, name)}")
     secret = await _load(ctx, view, name) if is_described or await name_filter.may_use(name) else None
     return secret is not None and not secret.gone(ctx.now) and ctx.data["deleted"] in (None, secret.deleted is not None)

@@ -21,7 +21,7 @@ class _Folder(enum.IntEnum):
     RESTRICTED = enum.auto()
     """The caller may learn no names in the folder, because a policy rule denies listing it."""
     UNLISTABLE = enum.auto()
-    """The caller cannot list the folder, and may learn only the names of the secrets that it may read."""
+    """The caller cannot list the folder. Only the flat lists of AWS and Azure show the secrets that it may read."""
     LISTABLE = enum.auto()
 
 
@@ -40,9 +40,8 @@ class NameFilter:
         self._folders: dict[str, _Folder] = {}
 
     async def reveals(self, name: str) -> bool:
-        """Return whether the caller could find the name by listing each folder, or else may read the secret."""
-        folder = await self._folder(_parent(name))
-        return folder is _Folder.LISTABLE or (folder is _Folder.UNLISTABLE and await self.may_use(name))
+        """Return whether the caller could find the name by listing each folder."""
+        return await self._folder(_parent(name)) is _Folder.LISTABLE
 
     async def is_restricted(self, name: str) -> bool:
         """Return whether a rule denies listing one of the folders that lead to the name."""

@@ -97,7 +97,7 @@ async def findings(node: CoreNode) -> list[tuple[str, bool]]:
     ("rules", "expected"),
     [
         ([rule("secret/metadata/", "list")], ["top"]),
-        ([rule("secret/metadata/", "list"), rule("secret/data/open/*", "read")], ["open/a", "top"]),
+        ([rule("secret/metadata/", "list"), rule("secret/data/open/*", "read")], ["top"]),
         ([rule("secret/*", ALL), rule("secret/metadata/closed/*", "deny")], ["open/a", "top"]),
         ([rule("secret/*", ALL), rule("secret/metadata/closed/", "deny")], ["open/a", "top"]),
         ([rule("secret/metadata/*", "list")], ["closed/plan/name", "open/a", "top"]),

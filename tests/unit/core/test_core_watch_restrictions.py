@@ -156,7 +156,7 @@ async def test_a_lagging_follower_serves_no_cached_read_after_a_restriction(how:
         (LIST_TOP, []),
         (
             LIST_TOP + 'path "secret/data/open/*" { capabilities = ["read"] }',
-            ["open/a"],
+            ["resynchronize"],
         ),
         (EVERYTHING + 'path "secret/data/closed/*" { capabilities = ["deny"] }', ["closed/plan", "open/a"]),
         (EVERYTHING + 'path "secret/metadata/closed/*" { capabilities = ["deny"] }', ["resynchronize", "open/a"]),
