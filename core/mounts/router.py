@@ -183,19 +183,7 @@ class Router:
             )
         operation = _operation(found.spec, request)
         data, ignored = parse_parameters(request, operation.fields, found.endpoint, free_form=operation.free_form)
-        return Route(
-            spec=operation,
-            path_spec=found.spec,
-            view_prefix=found.view_prefix,
-            options={} if found.mount is None else found.mount.options,
-            path="/".join(found.path),
-            fields=found.fields,
-            data=data,
-            ignored=ignored,
-            object_key="/".join([found.view_prefix, *(found.fields.values() or found.path)]),
-            mount_path=found.mount_path,
-            mount=found.mount,
-        )
+        return found.route(operation, data, ignored)
 
     def may_read(self, request: Request) -> bool:
         """Return whether a request might be served as a read, without consulting the mount table.
@@ -302,6 +290,22 @@ class MatchedPath(msgspec.Struct, frozen=True):
     @property
     def endpoint(self) -> Endpoint:
         return _endpoint(self.mount, self.mount_path, self.spec)
+
+    def route(self, operation: OperationSpec, data: Mapping[str, Any], ignored: tuple[str, ...] = ()) -> Route:
+        """Return the route for one of the path's operations and its parsed parameters."""
+        return Route(
+            spec=operation,
+            path_spec=self.spec,
+            view_prefix=self.view_prefix,
+            options={} if self.mount is None else self.mount.options,
+            path="/".join(self.path),
+            fields=self.fields,
+            data=data,
+            ignored=ignored,
+            object_key="/".join([self.view_prefix, *(self.fields.values() or self.path)]),
+            mount_path=self.mount_path,
+            mount=self.mount,
+        )
 
     def __repr__(self) -> str:
         return f"<MatchedPath {self.spec.help!r}>"

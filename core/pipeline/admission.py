@@ -25,7 +25,7 @@ from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.call import Admitted, Call, HandOver, MainProcess
 from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.delegation import CallerDelegate
-from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request
+from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.contract import Action
 from holdfast.core.plugin.fields import Field
@@ -289,6 +289,17 @@ class Admission:
             )
         ]
 
+    async def action_effects(
+        self, call: Call, txn: Transaction, token: AuthenticatedToken, operation: Operation, own: Decision
+    ) -> list[Decision]:
+        """Return the decisions for the effects of a node operation, which is not routed. Raises PermissionDenied."""
+        found = call.found
+        if not isinstance(found, MatchedPath) or operation not in found.spec.operations:
+            return []
+        route = found.route(found.spec.operations[operation], {})
+        routed = RoutedRequest(call.request, call.namespace_path.scope, route, token, txn, call)
+        return await self.contexts.effects.check_declared(routed, operation, own) or []
+
     async def route(
         self, call: Call, txn: Transaction, token: AuthenticatedToken, *, stream: bool = False, delegated: bool = False
     ) -> Admitted:
@@ -336,7 +347,8 @@ class Admission:
         routed = RoutedRequest(request, namespace_path.scope, route, token, txn, call)
         of_effects = await self.contexts.effects.check_declared(routed, operation, decision)
         decisions += of_effects or ()
-        if decision.deciding is not None and Capability.SUDO in decision.deciding.capabilities:
+        granting = [decision] if not of_effects or wildcard_match(routed, decision) is None else decisions
+        if all(one.deciding is not None and Capability.SUDO in one.deciding.capabilities for one in granting):
             context = msgspec.structs.replace(context, caller=dataclasses.replace(context.caller, sudo=True))
         admitted = Admitted(token, route, context)
         if call.request.leave:

@@ -5,6 +5,7 @@ Each such operation (an effect) has one canonical path, whose rules are checked 
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
@@ -23,10 +24,11 @@ from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
-from holdfast.core.policy.effects import decide_effect, declared_effects, describe_denial
+from holdfast.core.policy.effects import decide_effect, declared_effects, describe_denial, matched_by_wildcard
+from holdfast.core.policy.extensions import Extension
 from holdfast.core.request import Operation, Request
 from holdfast.core.tokens import AuthenticatedToken
-from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
 
 RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
@@ -68,7 +70,7 @@ class EffectGuard:
         may still require MFA or approval, or None if the request has no effect of another route.
         """
         route, call = routed.route, routed.call
-        effects = declared_effects(route.path_spec, route.spec.effects, operation, route.fields, routed.request.data)
+        effects = declared_effects(route, route.spec, operation, routed.request.data, wildcard_match(routed, own))
         if not effects:
             return None
         assert call is not None, "a request without a cached decision has a call"
@@ -93,9 +95,15 @@ class EffectGuard:
         """
         route, request = routed.route, routed.request
         path = effect.full_path(route.mount_path)
+        own = await self._policy.decide(routed.txn, routed.token, self._access(routed, route.path, request.operation))
+        if wildcard_match(routed, own) is not None:
+            if effect.check is Check.NAMED:
+                return "the rule that grants the request does not name its path"
+            effect = dataclasses.replace(effect, by_wildcard=True)
+        elif effect.check in (Check.WILDCARD, Check.NAMED):
+            return ""
         if audit and routed.call is not None and path != route.mount_path + route.path:
             routed.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
-        own = await self._policy.decide(routed.txn, routed.token, self._access(routed, route.path, request.operation))
         decision = await self._decide(routed, effect, own, settled=False)
         detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
         return describe_denial(effect, detail) or await self._network_denial(routed, effect, report=audit)
@@ -132,11 +140,13 @@ class EffectGuard:
         """
         in_namespace = _in_namespace(routed)
         path = effect.full_path(routed.route.mount_path)
-        found = await self._find(in_namespace, path, effect.operation) if effect.parameters or effect.implied else None
+        needs_route = effect.parameters or effect.implied or effect.by_wildcard
+        found = await self._find(in_namespace, path, effect.operation) if needs_route else None
         spec = None if found is None else found.spec.operations.get(effect.effect.operation)
         access = msgspec.structs.replace(
             self._access(in_namespace, path, effect.operation),
             fields={} if spec is None else spec.fields,
+            sudo=(routed.route.path_spec if found is None else found.spec).sudo,
             settled=settled,
         )
         decide = partial(self._policy.decide, routed.txn, routed.token)
@@ -157,7 +167,7 @@ class EffectGuard:
         table = await mount_table(routed.txn, routed.scope)
         try:
             return self._router.find(table, routed.route.mount_path + path, operation, routed.scope)
-        except (NotFound, InvalidArgument):
+        except (NotFound, InvalidArgument, Unimplemented):
             return None
 
     def _access(self, routed: RoutedRequest, path: str, operation: Operation) -> AccessRequest:
@@ -165,6 +175,11 @@ class EffectGuard:
         place = NamespacePath(routed.scope, routed.route.mount_path + path)
         access = access_request(routed.request, place, routed.token, operation, now=self._runtime.now())
         return msgspec.structs.replace(access, data={})
+
+
+def wildcard_match(routed: RoutedRequest, own: Decision) -> Extension | None:
+    """Return the entry of a request's route if Vault lacks it, and the rule that grants it does not name it."""
+    return matched_by_wildcard(routed.route, own, routed.scope.path.removeprefix(routed.token.scope.path))
 
 
 def _audited_path(route: Route, path: str) -> str:

@@ -361,6 +361,7 @@ class ActionRunner:
             decisions = await self._admission.decisions(
                 call, txn, known, operation, sudo=sudo, action=action, fields=fields
             )
+            decisions += await self._admission.action_effects(call, txn, known, operation, decisions[0])
             if not call.namespace_path.scope.is_root or call.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:

@@ -35,6 +35,11 @@ class Check(enum.Enum):
     restricts that route. This is for paths that Vault has too, where policies that name each path separately must keep
     working.
     """
+    WILDCARD = enum.auto()
+    """The canonical route is ignored, unless a wildcard grants the request. See `EffectRequest.by_wildcard`."""
+    NAMED = enum.auto()
+    """The request is allowed only if no wildcard grants it. For `HandlerContext.permits`, where a route that Vault
+    lacks waives a protection that the object has on the canonical route."""
 
 
 @dataclass(frozen=True)
@@ -106,6 +111,8 @@ class EffectRequest:
     parameters: the parameters that the canonical route would receive.
     implied: parameters that the request does not send but amounts to, such as the version that a label selects. They
         are checked only against rules that name them.
+    by_wildcard: set by the core if Vault lacks the request's route, and the rule that grants it does not name it. The
+        policies must then grant the canonical route too, whatever `check` is. See `policy/extensions.py`.
     """
 
     effect: Effect
@@ -114,6 +121,7 @@ class EffectRequest:
     captures: Mapping[str, str] = field(repr=False)
     parameters: Mapping[str, Any] = field(repr=False, default_factory=dict)
     implied: Mapping[str, Any] = field(repr=False, default_factory=dict)
+    by_wildcard: bool = False
 
     @property
     def path(self) -> str:

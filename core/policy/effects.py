@@ -11,31 +11,59 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import PathSpec
+from holdfast.core.mounts.router import MatchedPath, Route
+from holdfast.core.plugin import OperationSpec
 from holdfast.core.plugin.effects import Check, EffectRequest, RouteEffect
 from holdfast.core.policy.acl import AccessRequest, Decision, MergedRules, Reason
+from holdfast.core.policy.extensions import Extension, extension_of
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.policy.parameters import implied_denial
 from holdfast.core.request import Operation
 
+NOT_GRANTING = (Reason.NO_RULE, Reason.DENIED, Reason.MISSING, Reason.SUDO)
+"""The denials that depend only on a rule's capabilities."""
+
+
+def matched_by_wildcard(route: Route | MatchedPath, own: Decision, prefix: str) -> Extension | None:
+    """Return a route's entry in `EXTENSIONS` if Vault lacks the route and the rule that grants it does not name it.
+
+    own: the decision for the request's own path. prefix: the path from the policies' namespace to the request's.
+    """
+    endpoint, rule = route.endpoint, own.deciding
+    extension = extension_of(endpoint)
+    if extension is None or rule is None or not rule.sources:  # the root policy has no rules
+        return None
+    position, name = extension.marker
+    position += (prefix + ("sys/" if endpoint.mount == "sys" else route.mount_path)).count("/")
+    is_named = rule.pattern.removesuffix("*").split("/")[position : position + 1] == [name]
+    return None if is_named else extension
+
+
+def applicable_effects(spec: OperationSpec, operation: Operation, extension: Extension | None) -> list[RouteEffect]:
+    """Return the declarations that apply to a request. extension: the result of `matched_by_wildcard`."""
+    if extension is None:
+        return [declared for declared in spec.effects if declared.via.check is not Check.WILDCARD]
+    return [*spec.effects, *extension.effects(operation)]
+
 
 def declared_effects(
-    spec: PathSpec,
-    declarations: tuple[RouteEffect, ...],
+    route: Route | MatchedPath,
+    spec: OperationSpec,
     operation: Operation,
-    captures: Mapping[str, str],
     data: Mapping[str, Any],
+    extension: Extension | None,
 ) -> list[EffectRequest]:
     """Return the operations on objects that a request's path implies, each to be checked on its canonical route.
 
-    A case-insensitive name is checked in lower case too.
+    A case-insensitive name is checked in lower case too. extension: the result of `matched_by_wildcard`.
     """
     effects = []
-    for declared in declarations:
-        if (effect := declared.request(operation, captures, data)) is not None:
+    for declared in applicable_effects(spec, operation, extension):
+        if (effect := declared.request(operation, route.fields, data)) is not None:
+            effect = effect if extension is None else dataclasses.replace(effect, by_wildcard=True)
             effects.append(effect)
             lower = {name: value.lower() for name, value in effect.captures.items()}
-            if spec.caseless and lower != effect.captures:
+            if (route.path_spec if isinstance(route, Route) else route.spec).caseless and lower != effect.captures:
                 effects.append(dataclasses.replace(effect, captures=lower))
     return effects
 
@@ -50,21 +78,26 @@ async def decide_effect(
     """Return the policy decision for the canonical route of an operation that was requested by another route.
 
     Return None if the policy rule on the canonical route does not apply to this request.
-    access: the policy query for the canonical route.
+    access: the policy query for the canonical route, with the `sudo` that this route requires.
     own, operation: the decision and the operation of the request itself.
     """
-    access = msgspec.structs.replace(access, data=effect.parameters, indirect=True)
+    is_strict = effect.by_wildcard  # the canonical route must grant the effect, and all its restrictions apply
+    access = msgspec.structs.replace(access, data=effect.parameters, indirect=True, sudo=access.sudo and is_strict)
     if effect.check is Check.GRANTED:
         access = msgspec.structs.replace(access, wrap_s=None)  # this response is not what the rule wants wrapped
     decision = await decide(access)
     rule, implied = decision.deciding, effect.implied
+    if is_strict and decision.reason in NOT_GRANTING:
+        return decision
     if rule is not None and own.deciding is not None and rule.pattern == own.deciding.pattern:
         # The request has met this rule's conditions, so only capabilities and parameters are left to check.
+        if is_strict and _needs_other_approvals(rule, operation, effect.operation):
+            return decision
         if effect.check is not Check.GRANTED:
             decision, implied = Decision(Reason.ALLOWED, deciding=rule), {**effect.parameters, **implied}
         elif effect.operation is operation:
             decision = await decide(msgspec.structs.replace(access, settled=True))
-    elif effect.check is not Check.GRANTED and not _applies(effect, decision, own):
+    elif not (is_strict or effect.check is Check.GRANTED or _applies(effect, decision, own)):
         return None
     elif effect.operation is operation and _has_same_conditions(decision, own):
         decision = await decide(msgspec.structs.replace(access, settled=True))
@@ -78,7 +111,13 @@ def describe_denial(effect: EffectRequest, detail: str) -> str:
     if not detail:
         return ""
     route = effect.effect.route.replace("...}", "}").replace("{", "<").replace("}", ">").replace(" /", " ")
-    return f"this request has the effect {effect.effect.name}, which is checked as `{route}`, and there {detail}"
+    denial = f"this request has the effect {effect.effect.name}, which is checked as `{route}`, and there {detail}"
+    if effect.by_wildcard and effect.check is not Check.GRANTED:
+        denial += (
+            ". A wildcard grants a path that Vault lacks only together with Vault's path for the same effect: grant"
+            " that too, or name the request's path in a rule"
+        )
+    return denial
 
 
 def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
@@ -89,6 +128,15 @@ def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
     if decision.reason is Reason.MISSING:
         return is_exception and effect.operation is not Operation.LIST and not _is_self_service(decision.deciding)
     return is_exception or effect.check is Check.UNRESTRICTED
+
+
+def _needs_other_approvals(rule: MergedRules, own: Operation, canonical: Operation) -> bool:
+    """Return whether a rule requires an approval for the canonical operation, but not for the request's own."""
+    return any(
+        factor not in conditions.factors_for(own.value)
+        for conditions in rule.conditions
+        for factor in conditions.factors_for(canonical.value)
+    )
 
 
 def _is_self_service(rule: MergedRules) -> bool:

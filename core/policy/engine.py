@@ -9,6 +9,8 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
+from msgspec.structs import replace
+
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
@@ -34,12 +36,14 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, with_effects
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.evaluation import evaluate
+from holdfast.core.policy.evaluation import evaluate, void_capabilities
 from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
+from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
     StoredPolicies,
@@ -303,10 +307,18 @@ class _CapabilityQueries:
             acl = await self._acl(view, holder)
             below = ctx.scope.path.removeprefix(holder.scope.path)
 
-            def capabilities() -> dict[str, list[str]]:
-                return {path: sorted(acl.capabilities(below + path.removeprefix("/"))) for path in paths}
+            match = partial(self._match, await mount_table(_tree(view), ctx.scope), ctx.scope)
 
-            result = await self._policies.ask(acl, capabilities, times=len(paths))
+            def capabilities() -> dict[str, frozenset[Capability]]:
+                return {path: acl.capabilities(below + path.removeprefix("/")) for path in paths}
+
+            async def decide(access: AccessRequest) -> Decision:
+                return await self._policies.ask(acl, acl.decide, replace(access, path=below + access.path))
+
+            result = {}
+            async for path, listed in paced((await self._policies.ask(acl, capabilities, times=len(paths))).items()):
+                void = await void_capabilities(decide, match, path.removeprefix("/"), below)
+                result[path] = sorted(listed - void or {Capability.DENY})
         data: dict[str, Any] = {**result}
         if len(paths) == 1:
             data["capabilities"] = result[paths[0]]  # as Vault does for a single path

@@ -10,8 +10,18 @@ import msgspec
 
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.plugin import OperationSpec
+from holdfast.core.plugin.effects import EffectRequest
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
-from holdfast.core.policy.effects import decide_effect, declared_effects, describe_denial
+from holdfast.core.policy.effects import (
+    NOT_GRANTING,
+    applicable_effects,
+    decide_effect,
+    declared_effects,
+    describe_denial,
+    matched_by_wildcard,
+)
+from holdfast.core.policy.extensions import extension_of
+from holdfast.core.policy.rules import Capability
 from holdfast.core.request import Operation
 
 NOT_GRANTED = (Reason.NO_RULE, Reason.MISSING)
@@ -40,8 +50,12 @@ async def evaluate(
     decide: Callable[[AccessRequest], Awaitable[Decision]],
     match: Callable[[str, Operation], MatchedPath | None],
     access: AccessRequest,
+    prefix: str = "",
 ) -> Outcome:
-    """Return the first denial of a request, or else the decision for its own path. match: finds a path's route."""
+    """Return the first denial of a request, or else the decision for its own path.
+
+    match: finds a path's route. prefix: the path from the policies' namespace to the request's, which `decide` adds.
+    """
     operation = access.operation
     found = match(access.path, operation)
     spec = operation_spec(found, operation)
@@ -59,23 +73,59 @@ async def evaluate(
         lower = found.mount_path + access.path.removeprefix(found.mount_path).lower()
         if not (decision := await decide(msgspec.structs.replace(access, path=lower))).allowed:
             return Outcome(decision, lower)
-    for effect in declared_effects(found.spec, spec.effects, operation, found.fields, access.data):
-        path = effect.full_path(found.mount_path)
-        path = path.removesuffix("/") + "/" if effect.operation is Operation.LIST else path
-        canonical = operation_spec(match(path, effect.operation), effect.operation)
-        query = msgspec.structs.replace(
-            access, path=path, operation=effect.operation, sudo=False, fields=canonical.fields if canonical else {}
-        )
+    extension = matched_by_wildcard(found, own, prefix)
+    for effect in declared_effects(found, spec, operation, access.data, extension):
+        query = _canonical_query(match, found, access, effect)
         result = await decide_effect(decide, query, effect, own, operation)
         if result is not None and not result.allowed:
-            return Outcome(dataclasses.replace(result, detail=describe_denial(effect, result.detail)), path)
+            return Outcome(dataclasses.replace(result, detail=describe_denial(effect, result.detail)), query.path)
     pending = tuple(
-        f"{declared.effect.name} ({declared.effect.route})" for declared in spec.effects if declared.via.in_handler
+        f"{declared.effect.name} ({declared.effect.route})"
+        for declared in applicable_effects(spec, operation, extension)
+        if declared.via.in_handler
     )
     if pending:
         detail = "the deciding rule allows it, but a rule on a route in effects_not_evaluated can still deny it"
         own = dataclasses.replace(own, detail=detail)
     return Outcome(own, access.path, pending)
+
+
+async def void_capabilities(
+    decide: Callable[[AccessRequest], Awaitable[Decision]],
+    match: Callable[[str, Operation], MatchedPath | None],
+    path: str,
+    prefix: str,
+) -> set[Capability]:
+    """Return the capabilities that a wildcard lists for a route that Vault lacks, but does not grant there.
+
+    decide, match, prefix: see `evaluate`.
+    """
+    void = set()
+    for operation in Operation:
+        found = match(path if operation is Operation.LIST else path.removesuffix("/"), operation)
+        if found is None or extension_of(found.endpoint) is None or (spec := operation_spec(found, operation)) is None:
+            continue
+        access = AccessRequest(path.removesuffix("/") + "/" if operation is Operation.LIST else path, operation)
+        if (extension := matched_by_wildcard(found, await decide(access), prefix)) is not None:
+            for effect in declared_effects(found, spec, operation, {}, extension):
+                if (await decide(_canonical_query(match, found, access, effect))).reason in NOT_GRANTING:
+                    void.add(Capability(operation.value))
+    return void
+
+
+def _canonical_query(
+    match: Callable[[str, Operation], MatchedPath | None],
+    found: MatchedPath,
+    access: AccessRequest,
+    effect: EffectRequest,
+) -> AccessRequest:
+    """Return the policy query for the canonical route of one of a request's effects."""
+    path = effect.full_path(found.mount_path)
+    path = path.removesuffix("/") + "/" if effect.operation is Operation.LIST else path
+    canonical = match(path, effect.operation)
+    spec, sudo = operation_spec(canonical, effect.operation), (canonical or found).spec.sudo
+    fields = {} if spec is None else spec.fields
+    return msgspec.structs.replace(access, path=path, operation=effect.operation, sudo=sudo, fields=fields)
 
 
 def operation_spec(found: MatchedPath | None, operation: Operation) -> OperationSpec | None:

@@ -23,6 +23,8 @@ ISSUE = Effect(
             Via(f"update managed/{folder}/{{name}}", Check.GRANTED, in_handler=True)
             for folder in ("certificates", "policies", "import", "issuers")
         ),
+        Via("read managed/private/{name}/{version}", Check.WILDCARD, in_handler=True),
+        Via("update managed/jose/{operation}/{name}", Check.WILDCARD, in_handler=True),
     ),
 )
 RENEW = Effect("certificate.create_version", "update managed/certificates/{name}")
@@ -85,6 +87,12 @@ EFFECTS = (
     Effect("certificate.list", "list certs", (Via("list certs/detailed", Check.NOT_EXCLUDED),)),
     Effect("certificate.revoke", "update revoke", _vault_routes("revoke-with-key")),
 )
+
+
+async def authorize_key_use(ctx: HandlerContext, role: str) -> None:
+    """Raise PermissionDenied if a wildcard would give the caller a key that `role` certified, but not the role."""
+    if role:
+        await ctx.authorize(ISSUE, {"role": role})
 
 
 async def authorize_issuer(ctx: HandlerContext, effect: Effect, index: Index, issuer_id: str) -> None:

@@ -27,6 +27,12 @@ IMPORT_VERSION = Effect(
     "key.import_version", "update keys/{name}/import_version", (Via(_ADD_VERSION, in_handler=True),)
 )
 ROTATE = Effect("key.rotate", "update keys/{name}/rotate", (Via(_ADD_VERSION, only_on=Operation.UPDATE),))
+CONFIGURE = Effect(
+    "key.configure",
+    "update keys/{name}/config",
+    (Via("update versions/{name}/{version}"), Via(_ADD_VERSION, Check.WILDCARD, in_handler=True)),
+)
+DECRYPT = Effect("key.decrypt", "update decrypt/{name}", (_jose("decrypt", "unwrap", value="ciphertext"),))
 DELETE = Effect("key.delete", "delete keys/{name}", (Via("delete versions/{name}"), Via("delete deleted/{name}")))
 RESTORE = Effect(
     "key.restore",
@@ -45,7 +51,7 @@ EFFECTS = (
     IMPORT,
     IMPORT_VERSION,
     ROTATE,
-    Effect("key.configure", "update keys/{name}/config", (Via("update versions/{name}/{version}"),)),
+    CONFIGURE,
     Effect("key.trim", "update keys/{name}/trim"),
     Effect("key.set_certificate", "update keys/{name}/set-certificate"),
     Effect("key.create_csr", "update keys/{name}/csr"),
@@ -63,7 +69,7 @@ EFFECTS = (
     Effect("key.back_up_encrypted", "read sealed-backup/{name}"),
     RESTORE,
     Effect("key.encrypt", "update encrypt/{name}", (_jose("encrypt", "wrap", value="plaintext"),)),
-    Effect("key.decrypt", "update decrypt/{name}", (_jose("decrypt", "unwrap", value="ciphertext"),)),
+    DECRYPT,
     Effect("key.rewrap", "update rewrap/{name}"),
     Effect("key.generate_data_key", "update datakey/{what}/{name}"),
     Effect("key.sign", "update sign/{name}", (_with_algorithm("sign", "hash_algorithm"), _jose("sign", value="input"))),

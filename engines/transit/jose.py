@@ -22,7 +22,7 @@ from holdfast.core.plugin.helpers.crypto import jose
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.jose import BLOCK_BYTES, NONCE_BYTES, TAG_BYTES
 from holdfast.core.plugin.helpers.crypto.key_attributes import DECRYPT, ENCRYPT, OPERATIONS, SIGN, UNWRAP, VERIFY, WRAP
-from holdfast.engines.transit import store
+from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.ciphers import cbc_key
 from holdfast.engines.transit.hsm import use as use_hsm
 from holdfast.engines.transit.keyring import Key
@@ -64,7 +64,9 @@ async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None
 
     CBC encryption with a chosen IV lets the caller decrypt AES-GCM ciphertexts of the same key (see `ciphers.cbc_key`).
     """
-    if not await ctx.allows(Operation.UPDATE, f"jose/{DECRYPT}/{ctx.fields['name']}"):
+    name = ctx.fields["name"]
+    is_granted = await ctx.allows(Operation.UPDATE, f"jose/{DECRYPT}/{name}")
+    if not (is_granted and await ctx.permits(effects.DECRYPT, {"name": name})):
         raise PermissionDenied(
             "permission denied: this key version has no separate AES-CBC key, so CBC encryption also needs update on"
             " jose/decrypt/<name>: use AES-GCM, or a version with separate_cbc_key"

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
+from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
@@ -42,12 +43,26 @@ async def describe_with_rules(view: StorageView, name: str, key: Key, number: in
     return describe_version(name, key, number) | (await rules(view)).to_response()
 
 
+async def is_protected(ctx: HandlerContext, key: Key, effect: Effect) -> bool:
+    """Return whether a request at `versions/` must obey the protections that a key has on the effect's canonical route.
+
+    Azure's clients cannot lift them, so they are waived for a key that was created at `versions/`, and for a caller
+    whose rule names that path.
+    """
+    return key.obeys_deletion_allowed and not await ctx.permits(effect, ctx.fields, Check.NAMED)
+
+
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete a key."""
     name = ctx.fields["name"]
     key = await store.find(view, name)
     if key is None:
         raise NotFound("no key with this name exists")
+    if not key.deletion_allowed and await is_protected(ctx, key, effects.DELETE):
+        raise FailedPrecondition(
+            "deletion is not allowed for this key: set deletion_allowed at keys/<name>/config, or use a policy whose"
+            " rule names versions/ instead of matching it with a wildcard"
+        )
     await check_name_available(view, name)
     deletion_rules = await rules(view)
     deleted = DeletedKey(

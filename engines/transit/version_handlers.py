@@ -17,9 +17,9 @@ from holdfast.engines.transit.key_rotation import rotate
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE
-from holdfast.engines.transit.soft_delete import check_name_available, describe_with_rules
+from holdfast.engines.transit.soft_delete import check_name_available, describe_with_rules, is_protected
 from holdfast.engines.transit.version_response import number_of
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CREATE = {
     "type": TYPE,
@@ -48,6 +48,13 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     before = await store.find(view, name)
     if supplied_key is not None:
         await ctx.authorize(effects.IMPORT if before is None else effects.IMPORT_VERSION)
+        if before is not None and not before.imported and await is_protected(ctx, before, effects.IMPORT_VERSION):
+            raise FailedPrecondition(
+                "this key's latest version was generated, not imported: rotate the key instead, or use a policy whose"
+                " rule names versions/ instead of matching it with a wildcard"
+            )
+    if before is not None and any(ctx.data[name] not in (None, ()) for name in attributes.MEMBERS):
+        await ctx.authorize(effects.CONFIGURE)  # attributes can make the new version unusable
     kind = TYPES.get(ctx.data["type"] or (before.type if before else DEFAULT))
     if kind is None:
         raise InvalidArgument("type must include a parameter set, such as ml-dsa-65", field="type")

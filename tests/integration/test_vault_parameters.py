@@ -1,6 +1,5 @@
 """Every parameter in a real Vault's OpenAPI document is implemented, rejected or classified as harmless."""
 
-import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -8,33 +7,11 @@ from typing import Any
 import pytest
 import requests
 from support.http_node import Node
-from support.vault_server import vault_server
+from support.openapi import CAPTURE, both_documents
 
 from holdfast.core.mounts.vault_parameters import CLASSIFICATION, Harmless, Rejected, classify
 
 pytestmark = pytest.mark.requires("vault")
-
-Json = dict[str, Any]
-
-CAPTURE = re.compile(r"\{[^}]*\}")
-NOT_IN_VAULT = {"transform"}
-"""Engines that Vault's Community edition does not have."""
-
-
-@dataclass(frozen=True)
-class Operation:
-    """An operation of an OpenAPI document. greedy: the last capture may contain slashes."""
-
-    verb: str
-    path: str
-    parameters: Json
-    free_form: bool
-    greedy: bool
-    lists_only: bool
-
-    def serves(self, other: "Operation") -> bool:
-        pattern = "[^/]+".join(map(re.escape, CAPTURE.split(self.path))) + (".*" if self.greedy else "")
-        return self.verb == other.verb and re.fullmatch(pattern, CAPTURE.sub("x", other.path)) is not None
 
 
 @dataclass(frozen=True)
@@ -47,27 +24,6 @@ class Undeclared:
     pattern: str
     name: str
     default: Any
-
-
-def operations(document: Json) -> Iterator[Operation]:
-    for path, item in document["paths"].items():
-        captures = item.get("parameters", [])
-        greedy = any("May contain slashes" in capture.get("description", "") for capture in captures)
-        for verb in item.keys() & {"get", "post", "patch", "delete"}:
-            schema = item[verb].get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
-            if "$ref" in schema:
-                schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
-            query = {
-                parameter["name"]: parameter.get("schema", {})
-                for parameter in (*captures, *item[verb].get("parameters", ()))
-                if parameter["in"] == "query" and parameter["name"] != "list"
-            }
-            parameters = {**schema.get("properties", {}), **query}
-            free_form = schema.get("additionalProperties") is True
-            lists_only = any(
-                entry["name"] == "list" and entry.get("required") for entry in item[verb].get("parameters", ())
-            )
-            yield Operation(verb, path.strip("/"), parameters, free_form, greedy, lists_only)
 
 
 @pytest.fixture(scope="module")
@@ -86,16 +42,7 @@ def session(node: Node) -> Iterator[requests.Session]:
 @pytest.fixture(scope="module")
 def undeclared(node: Node) -> list[Undeclared]:
     """Mount every engine and auth method in both products, and compare their documents."""
-    catalog = node.read("sys/plugins/catalog")
-    mounts: dict[str, Json] = {f"sys/mounts/{name}": {"type": name} for name in set(catalog["secret"]) - NOT_IN_VAULT}
-    mounts |= {f"sys/auth/{name}": {"type": name} for name in set(catalog["auth"]) - {"token"}}
-    mounts["sys/mounts/kv"]["options"] = {"version": "1"}  # version 2 is at secret/
-    with vault_server() as vault:
-        for path, data in mounts.items():
-            node.write(path, **data)
-            vault.client.write_data(path, data=data)
-        theirs = list(operations(vault.client.read("sys/internal/specs/openapi")))
-    ours = list(operations(node.read("sys/internal/specs/openapi")))
+    ours, theirs = both_documents(node)
     found, compared = [], 0
     for operation in theirs:
         candidates = [own for own in ours if own.path[:3] == operation.path[:3] and own.serves(operation)]
@@ -103,11 +50,9 @@ def undeclared(node: Node) -> list[Undeclared]:
         if own is None or own.free_form:
             continue
         compared += len(operation.parameters)
-        *mount, pattern = f"{own.path}/".split("/", 2 if own.path.startswith("auth/") else 1)
-        mount_type = "kv" if mount == ["secret"] else "/".join(mount)
         verb = "list" if own.lists_only else own.verb
         found += [
-            Undeclared(verb, operation.path, mount_type, pattern.removesuffix("/"), name, schema.get("default"))
+            Undeclared(verb, operation.path, *own.endpoint, name, schema.get("default"))
             for name, schema in operation.parameters.items()
             if name not in own.parameters
         ]

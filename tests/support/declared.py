@@ -26,8 +26,8 @@ from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import MountedEngine
-from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import mount_table
+from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.table import Mount, MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Base64, Field, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
@@ -120,15 +120,22 @@ async def product(recorder: Recorder) -> CoreNode:
     return node
 
 
+async def _scope_and_table(node: CoreNode, namespace: str) -> tuple[Scope, MountTable]:
+    txn = node.core._committer.transaction()
+    scope = (await stored_namespaces(txn)).scope(f"{namespace}/") if namespace else ROOT
+    assert scope is not None
+    return scope, await mount_table(txn, scope)
+
+
+async def table(node: CoreNode, namespace: str) -> dict[str, Mount]:
+    """The entries of a namespace's mount table, by path."""
+    return dict((await _scope_and_table(node, namespace))[1].mounts)
+
+
 async def mounted(node: CoreNode, namespace: str) -> list[MountedEngine]:
     """Every mount of a namespace."""
-    txn = node.core._committer.transaction()
-    scope = ROOT
-    if namespace:
-        found = (await stored_namespaces(txn)).scope(f"{namespace}/")
-        assert found is not None
-        scope = found
-    return list(node.core._admission.router.mounted(await mount_table(txn, scope), scope))
+    scope, mounts = await _scope_and_table(node, namespace)
+    return list(node.core._admission.router.mounted(mounts, scope))
 
 
 async def declared(node: CoreNode) -> list[Declared]:

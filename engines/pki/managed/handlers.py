@@ -18,6 +18,7 @@ from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
+from holdfast.engines.pki.effects import authorize_key_use
 from holdfast.engines.pki.managed import hsm_keys, store
 from holdfast.engines.pki.managed.fields import BITS_MAX, policy_of, policy_to_response, version_to_response
 from holdfast.engines.pki.managed.model import (
@@ -135,6 +136,7 @@ async def update(ctx: HandlerContext, view: StorageView) -> Response:
 async def private(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a version with its private key, in the policy's content type."""
     managed = await store.load(ctx, view)
+    await authorize_key_use(ctx, managed.role)
     number = number_of(managed, ctx.fields["version"])
     version, policy = managed.versions[number], managed.policy
     if not version.enabled:

@@ -28,6 +28,7 @@ from holdfast.core.plugin.helpers.soft_delete import Rules, rules
 from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
+from holdfast.engines.pki.effects import authorize_key_use
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.handlers import number_of
 from holdfast.engines.pki.managed.hsm_keys import kind_of
@@ -65,6 +66,7 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     if operation not in OPERATIONS:
         raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
     managed = await store.load(ctx, view)
+    await authorize_key_use(ctx, managed.role)
     number = number_of(managed, data["version"])
     version = managed.versions[number]
     certificate = x509.load_der_x509_certificate(version.certificate)

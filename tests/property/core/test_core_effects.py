@@ -109,7 +109,8 @@ def _ways() -> Iterator[Way]:
                     yield from (Way(mount, one.effect, one.via, spec) for one in declaration.effects)
 
 
-WAYS = list(_ways())
+WAYS = [way for way in _ways() if way.via.check is not Check.WILDCARD]
+"""`test_core_wildcard_grants.py` covers the effects that are checked only for a wildcard."""
 SECOND_WAYS = [way for way in WAYS if way.path() != way.canonical_path() and way.via.route != "delete root"]
 """`delete root` requires sudo and names objects by generated IDs; `test_core_effects_all_mounts.py` covers it."""
 

@@ -97,6 +97,15 @@ async def test_cbc_with_a_shared_key_needs_the_right_to_decrypt(
         await cbc(node, "encrypt", BLOCK)
 
 
+async def test_a_denial_of_decryption_covers_cbc_encryption_with_a_shared_key() -> None:
+    node = await transit(FeatureLevel.V0_2)
+    await node.ask("update", "transit/keys/k")
+    policy = 'path "transit/*" { capabilities = ["update"] }\npath "transit/decrypt/*" { capabilities = ["deny"] }'
+    await node.ask("update", "sys/policies/acl/app", {"policy": policy})
+    with pytest.raises(PermissionDenied, match="CBC"):
+        await cbc(node, "encrypt", BLOCK, token=await node.token_by("auth/token/create", {"policies": ["app"]}))
+
+
 async def test_rotation_separates_the_modes_and_old_versions_still_decrypt() -> None:
     node = await transit(FeatureLevel.V0_2)
     await node.ask("update", "transit/keys/k")
