@@ -25,6 +25,7 @@ class SealStatus:
     seal_providers: the result of the node's last check of each provider, in the order in which they are tried.
     next_step: what the operator should do next; empty if no action is needed.
     import_state: "importing", "inactive" or "active" if the cluster imported a Vault snapshot; otherwise empty.
+    drill: whether the cluster is in a drill, in which it does not act as production.
     """
 
     type: str
@@ -46,6 +47,7 @@ class SealStatus:
     seal_providers: tuple[SealProviderHealth, ...] = ()
     next_step: str = ""
     import_state: str = ""
+    drill: bool = False
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,12 @@ from holdfast.proto.errors import OutcomeUnknown
 
 DR = "sys/replication/dr"
 
-_BECOMES = {"secondary/enable": "secondary", "secondary/promote": "primary", "primary/demote": "secondary"}
+_BECOMES = {
+    "secondary/enable": "secondary",
+    "secondary/promote": "primary",
+    "secondary/promote-drill": "primary",
+    "primary/demote": "secondary",
+}
 """For each path that changes the replication role, the mode that the status reports once the change is applied."""
 
 

@@ -54,6 +54,8 @@ class RestoredState:
     keys_replaced: bool
     prepared: tuple[str, ...]
     unprepared: tuple[str, ...]
+    drill: bool = False
+    """Whether the cluster is now in a drill."""
 
 
 @dataclass(frozen=True)
@@ -138,11 +140,13 @@ class Snapshots:
             new.keep()
         return SavedSnapshot(path, info, saved.node_id)
 
-    def restore(self, path: str | Path, *, force: bool = False, progress: Progress = _no_progress) -> RestoredState:
+    def restore(
+        self, path: str | Path, *, force: bool = False, drill: bool = False, progress: Progress = _no_progress
+    ) -> RestoredState:
         """Replace the state of the whole cluster with a snapshot. All later writes are lost on every node.
 
         The file is verified first, both locally and by the node. `force` allows a snapshot whose keys differ from the
-        cluster's, which seals all nodes.
+        cluster's, which seals all nodes. `drill` puts the cluster into a drill, in which it does not act as production.
 
         Raises LocalError for a damaged file, FailedPrecondition if the keys differ, and OutcomeUnknown, besides the
         errors of any call.
@@ -150,7 +154,7 @@ class Snapshots:
             client.snapshots.restore("holdfast.hfsnap")
         """
         inspect(Path(path))
-        return self._send_file(Path(path), force=force, progress=progress)
+        return self._send_file(Path(path), force=force, drill=drill, progress=progress)
 
     def load(self, path: str | Path, *, progress: Progress = _no_progress) -> str:
         """Upload a snapshot without restoring it, and return its id for the `snapshot` parameter of sys/kv/restore.
@@ -185,8 +189,11 @@ class Snapshots:
             Call(_SERVICE + "ListSnapshots", pb.ListSnapshotsRequest(), pb.ListSnapshotsResponse, _stored, Effect.READ)
         )
 
-    def _send_file(self, path: Path, *, force: bool, progress: Progress) -> RestoredState:
-        options = pb.RestoreSnapshotRequest(options=pb.RestoreOptions(force=force))
+    def _send_file(self, path: Path, *, force: bool, drill: bool, progress: Progress) -> RestoredState:
+        chosen = pb.RestoreOptions(force=force)
+        options = (
+            pb.RestoreSnapshotRequest(drill_options=chosen) if drill else pb.RestoreSnapshotRequest(options=chosen)
+        )
         call = Call(_SERVICE + "RestoreSnapshot", options, pb.RestoreSnapshotResponse, _identity, Effect.ONCE)
 
         def attempt(address: str, metadata: tuple[tuple[str, str], ...]) -> pb.RestoreSnapshotResponse:
@@ -200,7 +207,12 @@ class Snapshots:
 
         done = self._attempts(call, attempt)
         return RestoredState(
-            done.index, done.snapshot_index, done.keys_replaced, tuple(done.prepared), tuple(done.unprepared)
+            done.index,
+            done.snapshot_index,
+            done.keys_replaced,
+            tuple(done.prepared),
+            tuple(done.unprepared),
+            done.drill,
         )
 
     def _attempts(self, call: Call[Any], attempt: Callable[[str, tuple[tuple[str, str], ...]], Any]) -> Any:

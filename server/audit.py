@@ -71,7 +71,11 @@ class Auditing:
             elsewhere=self._elsewhere,
         )
         self._local_search = NodeSearch(
-            node_id, self.devices.types, lambda: Transaction(consensus, barrier()), declared=self.devices.declared
+            node_id,
+            self.devices.types,
+            lambda: Transaction(consensus, barrier()),
+            declared=self.devices.declared,
+            drill_device=self.devices.drill_device,
         )
         peers = SearchPeers(self._local_search, calls, self._other_members, runtime.on_fatal)
         self.search = ClusterSearch(self._local_search, peers)

@@ -31,6 +31,8 @@ DEVICE_TYPES: tuple[Callable[[Destinations], AuditDeviceType], ...] = (
 )
 """The supported audit device types. Register a new type here."""
 
+DRILL_LOG = "drill-audit.log"
+
 _ADDRESS_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.*-]+):([1-9][0-9]{0,4}|\*)")
 _DEVICE_PATH = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}/?")
 
@@ -41,10 +43,16 @@ class DeviceSettings(TypedDict):
     types: Mapping[str, AuditDeviceType]
     declared: Mapping[str, DeclaredDevice]
     allow_api_creation: bool
+    drill_device: DeclaredDevice | None
 
 
-def device_settings(settings: AuditSettings, node_id: str, protected: tuple[str, ...]) -> DeviceSettings:
-    """Return the device types and the declared devices. protected: from `own_paths`. Raises InvalidArgument."""
+def device_settings(
+    settings: AuditSettings, node_id: str, protected: tuple[str, ...], data_dir: str = ""
+) -> DeviceSettings:
+    """Return the device types and the declared devices. Raises InvalidArgument.
+
+    protected: from `own_paths`. data_dir: where the audit log of a drill is written.
+    """
     allowed = settings.allowed_destinations
     if allowed is not None:
         allowed = tuple(entry.replace("{node_id}", node_id) for entry in allowed)
@@ -52,7 +60,20 @@ def device_settings(settings: AuditSettings, node_id: str, protected: tuple[str,
         types=_device_types(Destinations(protected, allowed)),
         declared={_path(entry): _declare(entry, protected) for entry in settings.devices},
         allow_api_creation=settings.allow_api_creation,
+        drill_device=_drill_device(Path(data_dir)) if data_dir else None,
     )
+
+
+def _drill_device(data_dir: Path) -> DeclaredDevice:
+    """Return the only device of a drill. It also replaces file devices, whose directory may not exist on the drill's
+    machines, or may be read by production's log collector."""
+    device = table.Device(
+        type=FileDevice.type,
+        uuid=str(uuid.uuid5(uuid.NAMESPACE_URL, "holdfast:drill")),
+        created="",
+        options={"file_path": str(data_dir.absolute() / DRILL_LOG), "rotate_bytes": "100MiB"},
+    )
+    return DeclaredDevice(device, FileDevice())
 
 
 def own_paths(config: NodeConfig, config_file: Path | None) -> tuple[str, ...]:

@@ -27,6 +27,7 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.cluster.snapshot.copies import copy_id
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.cluster.snapshot.save import SnapshotMaker
@@ -100,6 +101,7 @@ from holdfast.server.request_limits import lease_quotas, network_guard, rate_lim
 from holdfast.server.sealing import Sealing
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
+from holdfast.server.sys.drill import DrillPaths
 from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
@@ -249,7 +251,7 @@ class Node:
             metrics=self._metrics,
             runtime=runtime,
             calls=self._network,
-            settings=device_settings(config.audit, config.node_id, self._own_paths),
+            settings=device_settings(config.audit, config.node_id, self._own_paths, config.data_dir),
         )
         self._disk = DiskWatch(
             self._folder,
@@ -314,6 +316,8 @@ class Node:
                 seal=self._seal,
                 metrics=self._metrics,
                 check_disk_space=self._disk.check_here,
+                in_drill=self._replication.in_drill,
+                copy_id=lambda: copy_id(self._raft.state, self._raft.lineage),
                 runtime=runtime,
             )
         self._loaded_snapshots = LoadedSnapshots(self._seal, self._distribution, self._schedule, runtime)
@@ -411,7 +415,10 @@ class Node:
             self._config.node_id,
             lambda: MemberStatus(sealed=self._seal.sealed, version=holdfast.__version__),
         )
+        drill = DrillPaths(self._raft, self._auditing.event)
+        self._metrics.add_collector(drill)
         return [
+            *drill.mounts(),
             *SealPaths(
                 version=holdfast.__version__,
                 consensus=consensus,
@@ -423,6 +430,7 @@ class Node:
                 health=self._health,
                 reminder=self._feature_level.reminder,
                 import_phase=self._import_status.get_phase,
+                in_drill=self._replication.in_drill,
                 found_cluster=self._automatic_join.found_cluster,
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
@@ -513,6 +521,7 @@ class Node:
             leader_id=self._consensus.leader_id(),
             dr_mode=self._replication.state_tracker.role(Mode.DR),
             performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
+            drill=self._replication.in_drill(),
         )
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
@@ -531,6 +540,7 @@ class Node:
             allowed=self._core.allowed,
             maker=self._snapshots,
             distribution=self._distribution,
+            feature_level=lambda: self._raft.state.feature_level,
         )
         methods = services.methods(
             {

@@ -227,6 +227,20 @@ class Transaction:
         value: T = kept.value
         return value
 
+    async def exists_in_clear(self, key: bytes) -> bool:
+        """Return whether a record with a plaintext name (`cluster_key`) exists. The result is cached like `cached`."""
+        kept = None if self._cache is None else self._cache.find(key)
+        if kept is None:
+            watch = None if self._cache is None else self._cache.watch(key)  # watch before reading
+            record = await self._reader.get(key)
+            if self._cache is None or watch is None:
+                return record is not None
+            watch.revision = 0 if record is None else record.revision
+            kept = CachedValue(record is not None, (watch,), _PARSED_BYTES)
+            self._cache.keep(key, kept)
+        self._rely_on(kept)
+        return bool(kept.value)
+
     async def read_uncached(self, at: Awaitable[T]) -> T:
         """Await a storage read that is left out of the cache's dependencies, because the caller repeats it on a cache
         hit.

@@ -69,6 +69,7 @@ def status_facts(status: SealStatus) -> dict[str, Any]:
         "seal_providers": [health_facts(provider) for provider in status.seal_providers],
         "next_step": status.next_step or None,
         **({"import_state": status.import_state} if status.import_state else {}),
+        **({"drill": True} if status.drill else {}),
     }
 
 
@@ -101,6 +102,8 @@ def status_text(status: SealStatus) -> str:
         rows["Cluster ID"] = status.cluster_id
     if status.import_state:
         rows["Import State"] = status.import_state
+    if status.drill:
+        rows["Drill"] = status.drill
     rows["Version"] = status.version
     text = pairs(rows)
     return f"{text}\n\n{status.next_step}" if status.next_step else text

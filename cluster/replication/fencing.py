@@ -8,6 +8,8 @@ that the two clusters never accept writes at the same time.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from holdfast.cluster.replication.records import ReplicationState, Role, Secondary
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
@@ -38,9 +40,19 @@ def promotion_delay_s(stop_writes_after_s: int) -> float:
 
 
 class Fence:
-    """Enforces `stop-writes-after` on a primary's leader: rejects writes once a secondary may have been promoted."""
+    """Enforces `stop-writes-after` on a primary's leader: rejects writes once a secondary may have been promoted.
 
-    def __init__(self, state_tracker: ReplicationStateTracker, source: Source, runtime: Runtime) -> None:
+    in_drill: returns whether this cluster is in a drill. Its secondaries are then the original's, and do not fence it.
+    """
+
+    def __init__(
+        self,
+        state_tracker: ReplicationStateTracker,
+        source: Source,
+        runtime: Runtime,
+        in_drill: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._in_drill = in_drill
         self._state_tracker = state_tracker
         self._source = source
         self._runtime = runtime
@@ -79,6 +91,7 @@ class Fence:
             replication_state is None
             or replication_state.role is not Role.PRIMARY
             or not (limit_s := replication_state.stop_writes_after_s)
+            or self._in_drill()
         ):
             return
         bounded = replication_state.can_bound_loss() and not replication_state.awaiting_secondary

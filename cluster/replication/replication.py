@@ -9,6 +9,7 @@ from itertools import compress
 
 import structlog
 
+from holdfast.cluster.drill import in_drill
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.peer.tls import fingerprints
@@ -20,6 +21,7 @@ from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.deletions import DeletionJournal
+from holdfast.cluster.replication.drills import IsolatedNetwork
 from holdfast.cluster.replication.extent import FIRST_KEYS, Extent, extent_of
 from holdfast.cluster.replication.fencing import Fence
 from holdfast.cluster.replication.receiver import Receiver
@@ -35,6 +37,7 @@ from holdfast.cluster.replication.records import (
 )
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
+from holdfast.cluster.replication.revocation_notice import RevocationNotices
 from holdfast.cluster.replication.shared_writes import SharedWrites, split
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
@@ -75,7 +78,7 @@ class Replication:
         runtime: Runtime,
     ) -> None:
         self._raft = raft
-        self._network = network
+        self._network = network = IsolatedNetwork(network, self.in_drill)
         self._authority = authority
         self._on_change = on_change
         self._runtime = runtime
@@ -85,12 +88,13 @@ class Replication:
         self.canaries = Canaries(raft, self.state_tracker, runtime)
         self._timeline = TimelineWriter(raft, self.state_tracker, runtime)
         self.source = Source(raft, self.state_tracker, self.canaries, self.total, self._timeline, self.site, runtime)
-        self.fence = Fence(self.state_tracker, self.source, runtime)
+        self.fence = Fence(self.state_tracker, self.source, runtime, self.in_drill)
         self.receiver = Receiver(raft, network, self.state_tracker, self.total, runtime)
         self.reporter = Reporter(
             raft, self.receiver, self.source, self.state_tracker, self.site, self._reported, runtime
         )
         self.transitions = Transitions(raft, self.state_tracker, self.receiver, self.reporter, runtime)
+        self.revocations = RevocationNotices(raft, network, self.state_tracker, self.receiver, self.site, runtime)
         loops = {
             "replication": self.receiver.step,
             "replication reports": self.reporter.step,
@@ -137,10 +141,15 @@ class Replication:
         """Stop replication. May be called without `start`."""
         for loop in self._loops:
             await loop.stop()
+        await self.revocations.stop()
         await self.reporter.stop()
         await self.receiver.stop()
 
     # Interface to the rest of the node
+
+    def in_drill(self) -> bool:
+        """Return whether this cluster is in a drill, and so cut off from all others."""
+        return in_drill(self._raft.state)
 
     def site(self) -> Site:
         """Return this cluster's description for other clusters. Raises Uninitialized."""

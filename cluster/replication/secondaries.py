@@ -7,6 +7,7 @@ import hmac
 
 from msgspec.structs import replace
 
+from holdfast.cluster.drill import in_drill, rejected_in_drill
 from holdfast.cluster.replication.records import (
     Filter,
     Invitation,
@@ -58,6 +59,7 @@ class Secondaries(ReplicationStateWriter):
         effect.
         """
         replication_state = self._primary(mode)
+        self._check_not_drill()
         now_ms = self._runtime.now_ms()
         valid = tuple(
             entry for entry in replication_state.invitations if entry.expires_ms > now_ms and entry.id != name
@@ -91,6 +93,7 @@ class Secondaries(ReplicationStateWriter):
     async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
         """Consume a secondary activation token and register the secondary. Raises PermissionDenied."""
         replication_state = self._primary()
+        self._check_not_drill()
         invitation = next(
             (i for i in replication_state.invitations if hmac.compare_digest(i.secret_hash, _hash(secret))), None
         )
@@ -112,6 +115,10 @@ class Secondaries(ReplicationStateWriter):
         invitations += reserve_filters(entry for entry in replication_state.secondaries if entry not in others)
         await self._store(replace(replication_state, invitations=invitations, secondaries=(*others, secondary)))
         return secondary
+
+    def _check_not_drill(self) -> None:
+        if in_drill(self._raft.state):
+            raise rejected_in_drill("accepts no secondaries")
 
     async def revoke(self, name: str, more: Batch | None = None) -> None:
         """Remove a secondary or its unused token. more: committed in the same batch."""

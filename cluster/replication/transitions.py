@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import epochs, timelines, undo, unsent, wire
+from holdfast.cluster.replication import drills, epochs, timelines, undo, unsent, wire
 from holdfast.cluster.replication.epochs import EpochRelation, Fork
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.fencing import promotion_delay_s
@@ -219,7 +219,8 @@ class Transitions(Secondaries):
         if replication_state.role is Role.SECONDARY:
             puts[timelines.OWN_KEY] = timelines.put(timelines.OWN_KEY, ())
         final_puts = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
-        return await self._store(replication_state, Batch(puts=final_puts, deletes=taken_over.deletes))
+        deletes = (*taken_over.deletes, *drills.obsolete_after_following(self._raft.state))
+        return await self._store(replication_state, Batch(puts=final_puts, deletes=deletes))
 
     @reevaluated
     async def forget_primary(self, mode: Mode) -> ReplicationState:
@@ -240,16 +241,17 @@ class Transitions(Secondaries):
         await self._roll_back()
         return replication_state
 
-    async def promote(self, mode: Mode = Mode.DR, *, force: bool) -> ReplicationState:
+    async def promote(self, mode: Mode = Mode.DR, *, force: bool, drill: bool = False) -> ReplicationState:
         """Promote this secondary. An unfinished full copy from the primary is undone.
 
         force: promote even if the data is from an earlier primary.
+        drill: begin a drill, in the batch that commits this cluster to the promotion.
         """
         async with self._promotion:
-            return await self._become_primary(await self._begin_promotion(mode, force=force))
+            return await self._become_primary(await self._begin_promotion(mode, force=force, drill=drill))
 
     @reevaluated
-    async def _begin_promotion(self, mode: Mode, *, force: bool) -> int | None:
+    async def _begin_promotion(self, mode: Mode, *, force: bool, drill: bool) -> int | None:
         """Wait for the old primary to stop, and store the `promoting` flag. Return `_synced_ms` before the wait."""
         _, part = self._secondary(mode)
         self._held(part, force=force)
@@ -262,7 +264,8 @@ class Transitions(Secondaries):
                 f"{part.superseded.site.name} has just been promoted, and this cluster is about to follow it: check"
                 " the status, and promote again only if this cluster should replace that one"
             )
-        await self._store(replication_state.with_following(replace(part, promoting=True)))
+        more = drills.promotion_batch(self._raft.state, mode) if drill else None
+        await self._store(replication_state.with_following(replace(part, promoting=True)), more)
         return synced_ms
 
     async def resume_promotion(self) -> None:

@@ -16,6 +16,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from holdfast.cluster.drill import in_drill
 from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.quorum import is_majority
@@ -29,6 +30,7 @@ from holdfast.cluster.seal.retained_keyrings import MARKER, MARKER_KEY, is_retai
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot import merge
+from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
@@ -52,6 +54,8 @@ class Restored(msgspec.Struct, frozen=True):
     keys_replaced: bool
     prepared: tuple[str, ...]
     unprepared: tuple[str, ...]
+    drill: bool = False
+    """Whether the cluster is now in a drill."""
 
 
 class Head(msgspec.Struct, frozen=True):
@@ -100,15 +104,18 @@ class Restorer:
         self._check_writes = check_writes
         self._lock = asyncio.Lock()
 
-    async def restore(self, sha256: bytes, *, holder: str, force: bool) -> Restored:
+    async def restore(self, sha256: bytes, *, holder: str, force: bool, drill: bool = False) -> Restored:
         """Replace the cluster's state with the snapshot file that has this SHA-256.
 
         holder: the id of the node that has the file.
         force: restore the file even if its keys differ from the cluster's.
+        drill: put the cluster into a drill.
 
         Raises FailedPrecondition if the keys do not match, Unavailable if no majority can unpack the file, NotLeader or
         Conflict; nothing was changed in these cases. May also raise OutcomeUnknown.
         """
+        if drill:
+            check_drill_supported(self._raft.state.feature_level)
         if self._lock.locked():
             raise Conflict("a restore is in progress: wait until it is done, and check its outcome")
         async with self._lock:
@@ -141,10 +148,13 @@ class Restorer:
                 restoration = msgspec.structs.replace(
                     restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES
                 )
+            restoration = with_copy_records(restoration, self._raft.state, head.seal, drill=drill)
             self._check_writes()
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
-            return Restored(index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared))
+            return Restored(
+                index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared), in_drill(self._raft.state)
+            )
 
     def _key_revisions(self) -> tuple[int, int]:
         return self._raft.state.revision(KEYRING_KEY), self._raft.state.revision(MARKER_KEY)

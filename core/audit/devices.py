@@ -20,12 +20,14 @@ from typing import Any, NamedTuple, Protocol
 
 import structlog
 
+from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
+from holdfast.core.drill import is_drill
 from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, WritesFiles, chain_mac
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError
@@ -172,6 +174,9 @@ class _Enabled:
                 self._main.end_chain(self._worker_chain.id, self._worker_chain.seq)
 
 
+DRILL_DEVICE_PATH = "drill/"
+
+
 class DeclaredDevice(NamedTuple):
     """A device from node.yaml, and the device type that opens it."""
 
@@ -197,6 +202,7 @@ class AuditDevices:
 
     types: the device types for the table's devices.
     declared: this node's devices by path. Each replaces a device of the table that has the same path.
+    drill_device: the device that replaces all others while the cluster is in a drill.
     allow_api_creation: whether this node agrees to new devices in the table.
     on_failure, on_outage: passed to AuditBroker.
     elsewhere: tests a device on the other nodes before it is enabled; None for a single node.
@@ -215,7 +221,10 @@ class AuditDevices:
         main: MainAudit | None = None,
         declared: Mapping[str, DeclaredDevice] | None = None,
         allow_api_creation: bool = True,
+        drill_device: DeclaredDevice | None = None,
     ) -> None:
+        self.drill_device = drill_device
+        self._in_drill = False
         self.declared = declared or {}
         self._allow_api_creation = allow_api_creation
         self._main = main
@@ -236,19 +245,25 @@ class AuditDevices:
         damaged.
         """
         record = await txn.parsed(TABLE_PATH, _identity)
+        drill = self.drill_device if await is_drill(txn) else None
         # Declared devices outlast the audit key, which a DR secondary deletes and then copies from its primary.
-        key = await txn.parsed(KEY_PATH, _optional_chain_key) if self.declared else None
-        if record != self._record or key != self._key:
+        key = await txn.parsed(KEY_PATH, _optional_chain_key) if self.declared or drill else None
+        if record != self._record or key != self._key or bool(drill) != self._in_drill:
             has_data = key is not None or record is not None
             devices = enabled_devices(record, self.declared) if has_data else {}
+            if drill and has_data:
+                devices = {DRILL_DEVICE_PATH: drill.device}
             mac = chain_mac(chain_key(await txn.get(KEY_PATH)) if has_data else b"")
             # A request that read an outdated table is re-evaluated, and must not restore the old devices.
             if await txn.unchanged():
+                self._in_drill = bool(drill)
                 self._adopt(devices, mac, reopen=key != self._key)
                 self._record, self._key = record, key
         return self._broker
 
     def _kind(self, path: str, device: Device) -> AuditDeviceType | None:
+        if self._in_drill and self.drill_device is not None:
+            return self.drill_device.kind
         return self.declared[path].kind if path in self.declared else self.types.get(device.type)
 
     def _adopt(self, devices: Mapping[str, Device], mac: Callable[[bytes], str], *, reopen: bool) -> None:
@@ -301,6 +316,8 @@ class AuditDevices:
         """
         if not self._allow_api_creation:
             raise FailedPrecondition(_NO_API_CREATION)
+        if self._in_drill:
+            raise rejected_in_drill("cannot test a new audit device")
         async with self._test_device(path, device, mac) as problem:
             # Keep the device open here while the others test it, to detect a file that several nodes share.
             failed, unresponsive = ({}, ()) if self._elsewhere is None else await self._elsewhere(path, device)
@@ -361,7 +378,7 @@ class AuditDevices:
         """Record that the node was sealed, close the devices and drop their decrypted settings. Does not block."""
         broker, devices = self._broker, list(self._enabled.values())
         self._record, self._enabled, self._broker = None, {}, AuditBroker(())
-        self._key = None
+        self._key, self._in_drill = None, False
         if devices:
             self._close_later(broker, devices, self._event("sealed", {"reason": reason}))
 

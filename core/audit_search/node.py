@@ -14,9 +14,10 @@ from time import monotonic
 import msgspec
 
 from holdfast.core.audit import table
-from holdfast.core.audit.devices import DeclaredDevice, enabled_devices
+from holdfast.core.audit.devices import DRILL_DEVICE_PATH, DeclaredDevice, enabled_devices
 from holdfast.core.audit.table import Device
 from holdfast.core.audit_search.messages import Gap, GapReason, Query, Result, ScanJob, format_time, shift
+from holdfast.core.drill import is_drill
 from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
 from holdfast.proto.errors import NotFound, Overloaded, Unavailable
 from holdfast.storage.transaction import Transaction
@@ -59,7 +60,8 @@ async def scan_in_process(job: ScanJob) -> Result:
 class NodeSearch:
     """Searches the log files of this node's audit devices.
 
-    types, declared: as for AuditDevices. transaction: begins a transaction on the local state, or raises Sealed.
+    types, declared, drill_device: as for AuditDevices.
+    transaction: begins a transaction on the local state, or raises Sealed.
     """
 
     def __init__(
@@ -69,7 +71,9 @@ class NodeSearch:
         transaction: Callable[[], Transaction],
         scan: Scan = scan_in_process,
         declared: Mapping[str, DeclaredDevice] | None = None,
+        drill_device: DeclaredDevice | None = None,
     ) -> None:
+        self._drill_device = drill_device
         self.node_id = node_id
         self._types = types
         self._declared = declared or {}
@@ -81,6 +85,8 @@ class NodeSearch:
 
     async def devices(self, txn: Transaction) -> Mapping[str, Device]:
         """Return this node's audit devices by path."""
+        if self._drill_device is not None and await is_drill(txn):
+            return {DRILL_DEVICE_PATH: self._drill_device.device}
         return enabled_devices(await txn.get(table.TABLE_PATH), self._declared)
 
     def log_file(self, device: Device) -> Path | None:

@@ -21,7 +21,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.work_set import WorkSet
 from holdfast.core.background.worker_pool import Memo, WorkerPool
-from holdfast.core.imports.state import import_state
+from holdfast.core.imports.state import is_activated
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.plugin import Engine
@@ -117,8 +117,8 @@ class PeriodicWork:
         if not self._working or not self._consensus.leader_term():
             self._forget()
             return False
-        if (await import_state(Transaction(self._consensus, self._barrier()))).awaits_activation:
-            return False  # Vault may still be running the same rotations
+        if not await is_activated(Transaction(self._consensus, self._barrier())):
+            return False  # Vault or the original cluster may still be running the same rotations
         due = await self._next()
         if due is None:
             return False

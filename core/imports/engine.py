@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from holdfast.core.drill import check_not_drill
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.imports.state import IMPORT_PATH, ImportState, Phase, import_state, store_state
 from holdfast.core.mounts.router import SystemMount
@@ -121,6 +122,7 @@ class ImportEngine:
             raise PermissionDenied("permission denied: changing the import state requires a root token")
         if self._is_secondary():
             raise FailedPrecondition("this cluster is a replication secondary: send the request to the primary")
+        await check_not_drill(view, "keeps the import paths closed")
         return view, await import_state(view)
 
 

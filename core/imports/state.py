@@ -13,6 +13,7 @@ from collections.abc import Awaitable
 
 import msgspec
 
+from holdfast.core.drill import check_not_drill, is_drill
 from holdfast.core.mounts.scope import ROOT
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -78,8 +79,14 @@ def store_state(txn: Transaction, state: ImportState) -> None:
     txn.put(STATE_PATH, msgspec.msgpack.encode(state))
 
 
+async def is_activated(txn: Transaction) -> bool:
+    """Return whether the cluster may change external systems: it is not in a drill, and no import awaits activation."""
+    return not await is_drill(txn) and not (await import_state(txn)).awaits_activation
+
+
 async def check_activated(txn: Transaction) -> None:
-    """Raise FailedPrecondition if the cluster must not change external systems because it awaits activation."""
+    """Raise FailedPrecondition unless `is_activated`."""
+    await check_not_drill(txn, "changes no external system")
     if (await import_state(txn)).awaits_activation:
         raise FailedPrecondition(
             "this request would contact an external system, and this cluster was imported from a Vault snapshot and"

@@ -17,7 +17,7 @@ import structlog
 from holdfast.cluster.beat import until_beat_s
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.imports.state import Phase, import_state
+from holdfast.core.imports.state import Phase, import_state, is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
@@ -169,7 +169,7 @@ class ExpirationManager:
         grace = self._runtime.monotonic() - self._since < self._grace_s
         if not grace:
             more = await self._check_due() or more
-        more = await self._queue_pending(hold_external=state.awaits_activation) or more
+        more = await self._queue_pending(hold_external=not await is_activated(self._transaction())) or more
         self._begin()
         self._done = self._ended_tokens.all_clear and not (more or grace or self._found or at[1] is None)
         return more

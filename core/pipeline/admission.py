@@ -14,6 +14,7 @@ import msgspec
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
+from holdfast.core.drill import check_not_drill
 from holdfast.core.identity import with_identity
 from holdfast.core.imports.access import check_import_operation, check_importer
 from holdfast.core.imports.state import Phase, import_state
@@ -322,6 +323,7 @@ class Admission:
             raise
         if route.spec.imports:
             check_import_operation(await import_state(txn), token)
+            await check_not_drill(txn, "keeps the import paths closed")
             return Admitted(token, route, context)
         if call.open:
             admitted = Admitted(token, route, context)

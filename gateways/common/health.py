@@ -29,6 +29,8 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     leader_id: str
     dr_mode: str = "disabled"
     performance_mode: str = "disabled"
+    drill: bool = False
+    """Whether the cluster is in a drill."""
 
 
 def state_of(

@@ -56,10 +56,12 @@ class SnapshotService:
         self, messages: AsyncIterator[pb.RestoreSnapshotRequest], call: Call
     ) -> pb.RestoreSnapshotResponse:
         options = await anext(messages, None)
-        if options is None or options.WhichOneof("part") != "options":
+        if options is None or options.WhichOneof("part") not in ("options", "drill_options"):
             raise InvalidArgument("the first message of a restore must contain its options", field="options")
         request = request_of(call, Operation.UPDATE, SNAPSHOT_PATH)
-        done = await self._streams.restore(request, _parts(messages), force=options.options.force)
+        drill = options.HasField("drill_options")
+        chosen = options.drill_options if drill else options.options
+        done = await self._streams.restore(request, _parts(messages), force=chosen.force, drill=drill)
         return to_message(pb.RestoreSnapshotResponse, done.data or {})
 
     @streaming_rpc(lasts_s=STREAM_S_MAX)

@@ -112,7 +112,7 @@ class VaultGateway:
         """Return the response, or None if it was already streamed."""
         method, path, source = scope["method"], path_of(scope["raw_path"]), (scope, headers)
         if path in SNAPSHOT_PATHS:
-            stream = partial(serve_snapshot, self._snapshots, method, path, receive)
+            stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
             return await self._interceptor.serve(SNAPSHOT_ENTRY, _call_of, source, stream, send)
         body = await self._body(receive, path)
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)

@@ -232,6 +232,11 @@ def _group_by_name(pairs: Iterable[tuple[str, str]]) -> dict[str, Any]:
     return grouped
 
 
+def query_flag(query: bytes, name: str) -> bool:
+    """Return the value of a boolean parameter in a query string; false if it is missing. Raises InvalidArgument."""
+    return _flag(_query(query), name)
+
+
 def _flag(parameters: dict[str, Any], name: str) -> bool:
     """Remove a boolean query parameter from `parameters` and return its value."""
     if name not in parameters:

@@ -11,6 +11,7 @@ from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Entry, with_stall_timeout
 from holdfast.gateways.common.snapshots import FORCE_PATH, LOAD_PATH, SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
 from holdfast.gateways.vault.archive import Packer, unpacked
+from holdfast.gateways.vault.requests import query_flag
 from holdfast.gateways.vault.responses import NO_CONTENT, VaultResponse, build_response
 from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
 
@@ -29,7 +30,7 @@ class DownloadAborted(HoldfastError):
 
 
 async def serve_snapshot(
-    streams: SnapshotStreams, method: str, path: str, receive: Receive, send: Send, call: Call
+    streams: SnapshotStreams, method: str, path: str, receive: Receive, send: Send, call: Call, *, query: bytes = b""
 ) -> VaultResponse | None:
     """Return the response, or None if it was already streamed. Raises DownloadAborted if the download is incomplete."""
     if method in ("POST", "PUT") and path == LOAD_PATH:
@@ -38,7 +39,10 @@ async def serve_snapshot(
         return build_response(Response(data={"snapshot_id": snapshot_id}), request.operation, path, request.id)
     if method in ("POST", "PUT"):
         await streams.restore(
-            request_of(call, Operation.UPDATE, path), unpacked(_parts(receive)), force=path == FORCE_PATH
+            request_of(call, Operation.UPDATE, path),
+            unpacked(_parts(receive)),
+            force=path == FORCE_PATH,
+            drill=query_flag(query, "drill"),
         )
         return NO_CONTENT
     if method != "GET" or path != SNAPSHOT_PATH:

@@ -134,6 +134,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A scheduled snapshot of {{ $labels.job }} failed in the last hour. Check the snapshot target."
+      - alert: HoldfastInDrill
+        expr: max by (job) (holdfast_drill) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} is in a drill, so it revokes, rotates and saves nothing. Discard it or end the drill."
       - alert: HoldfastBackgroundJobFailing
         expr: sum by (job, work) (increase(holdfast_leader_work_failures_total[5m])) > 0
         for: 10m

@@ -114,21 +114,29 @@ class RestoreSnapshotRequest(_message.Message):
 
     OPTIONS_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
+    DRILL_OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def options(self) -> Global___RestoreOptions: ...
     @_builtins.property
     def data(self) -> Global___RestorePart: ...
+    @_builtins.property
+    def drill_options(self) -> Global___RestoreOptions:
+        """In place of `options`: restore the snapshot for a drill, in which the cluster does not act as production. It is
+        not a flag, because older releases would ignore one; they reject this message.
+        """
+
     def __init__(
         self,
         *,
         options: Global___RestoreOptions | None = ...,
         data: Global___RestorePart | None = ...,
+        drill_options: Global___RestoreOptions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "options", b"options", "part", b"part"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "drill_options", b"drill_options", "options", b"options", "part", b"part"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "options", b"options", "part", b"part"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "drill_options", b"drill_options", "options", b"options", "part", b"part"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_part: _TypeAlias = _typing.Literal["options", "data"]  # noqa: Y015
+    _WhichOneofReturnType_part: _TypeAlias = _typing.Literal["options", "data", "drill_options"]  # noqa: Y015
     _WhichOneofArgType_part: _TypeAlias = _typing.Literal["part", b"part"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_part) -> _WhichOneofReturnType_part | None: ...
 
@@ -191,12 +199,15 @@ class RestoreSnapshotResponse(_message.Message):
     KEYS_REPLACED_FIELD_NUMBER: _builtins.int
     PREPARED_FIELD_NUMBER: _builtins.int
     UNPREPARED_FIELD_NUMBER: _builtins.int
+    DRILL_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """The log index of the restore. All earlier writes were replaced."""
     snapshot_index: _builtins.int
     """The index at which the snapshot was taken, in the log of its source cluster."""
     keys_replaced: _builtins.bool
     """Whether the seal and the keyring were replaced, so that every node is sealed and needs the snapshot's key shares."""
+    drill: _builtins.bool
+    """Whether the cluster is now in a drill."""
     @_builtins.property
     def prepared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The members that had, and did not have, the snapshot when the restore was logged. The latter fetch it
@@ -213,10 +224,11 @@ class RestoreSnapshotResponse(_message.Message):
         keys_replaced: _builtins.bool = ...,
         prepared: _abc.Iterable[_builtins.str] | None = ...,
         unprepared: _abc.Iterable[_builtins.str] | None = ...,
+        drill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -108,6 +108,7 @@ class SealStatusResponse(_message.Message):
     SEAL_PROVIDERS_FIELD_NUMBER: _builtins.int
     NEXT_STEP_FIELD_NUMBER: _builtins.int
     IMPORT_STATE_FIELD_NUMBER: _builtins.int
+    DRILL_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     """"shamir"."""
     initialized: _builtins.bool
@@ -134,6 +135,8 @@ class SealStatusResponse(_message.Message):
     """A sentence that tells the operator what to do next; empty if no action is needed."""
     import_state: _builtins.str
     """"importing", "inactive" or "active" if the cluster imported a Vault snapshot; otherwise, or while sealed, empty."""
+    drill: _builtins.bool
+    """Whether the cluster is in a drill, in which it does not act as production."""
     @_builtins.property
     def last_seal_time(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -162,10 +165,11 @@ class SealStatusResponse(_message.Message):
         seal_providers: _abc.Iterable[_seal_provider_pb2.SealProviderHealth] | None = ...,
         next_step: _builtins.str = ...,
         import_state: _builtins.str = ...,
+        drill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last_seal_time", b"last_seal_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "drill", b"drill", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -346,11 +350,16 @@ class HealthResponse(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     SERVER_TIME_FIELD_NUMBER: _builtins.int
+    DRILL_FIELD_NUMBER: _builtins.int
     state: Global___HealthResponse.State.ValueType
     node_id: _builtins.str
     version: _builtins.str
+    drill: _builtins.bool
+    """Whether the cluster is in a drill, in which it does not act as production."""
     @_builtins.property
-    def server_time(self) -> _timestamp_pb2.Timestamp: ...
+    def server_time(self) -> _timestamp_pb2.Timestamp:
+        """The time on this node's own clock."""
+
     def __init__(
         self,
         *,
@@ -358,10 +367,11 @@ class HealthResponse(_message.Message):
         node_id: _builtins.str = ...,
         version: _builtins.str = ...,
         server_time: _timestamp_pb2.Timestamp | None = ...,
+        drill: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["server_time", b"server_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "node_id", b"node_id", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -78,6 +78,13 @@ def check_import(context: Context) -> Iterator[Finding]:
         yield passed("import", "the cluster was imported from a Vault snapshot, and is activated")
 
 
+def check_drill(context: Context) -> Iterator[Finding]:
+    """Warn of a cluster that is in a drill. Yields nothing otherwise."""
+    if context.running and context.own_status.drill:
+        detail = "the cluster is in a drill, so it revokes and rotates no external credentials, and saves no snapshots"
+        yield warned("drill", detail, "if it replaces production, run `holdfast operator drill-state end`")
+
+
 def check_replication(context: Context) -> Iterator[Finding]:
     """Check replication. Yields nothing if replication is disabled or the node does not respond."""
     if context.running:

@@ -39,6 +39,7 @@ class NodeStatus:
     providers: tuple[str, ...] = ()
     replication: Mapping[str, Any] = field(default_factory=dict)
     import_state: str = ""
+    drill: bool = False
 
 
 def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
@@ -69,6 +70,7 @@ def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeo
         uncertainty_s=half_s,
         replication=replication,
         import_state=seal.import_state,
+        drill=seal.drill,
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
     )
 

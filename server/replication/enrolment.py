@@ -15,6 +15,7 @@ from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import epochs, timelines
+from holdfast.cluster.replication.drills import check_may_follow
 from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Secondary
 from holdfast.cluster.replication.replication import Replication
@@ -149,6 +150,7 @@ class Enrolment:
         """
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))
+        check_may_follow(self._raft.state, mode)
         supported_level = await self._check_members()
         site = self._replication.site()
         private_key = await Transaction(self._consensus, self._seal.barrier).get(KEY_PATH) or b""

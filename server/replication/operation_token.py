@@ -43,7 +43,7 @@ CURRENT_S = 10.0
 _REQUIRED = Text("An operation token, generated with this cluster's unseal keys.", required=True, secret=True)
 _OPTIONAL = Text("An operation token, in place of a token with sudo.", default="", secret=True)
 
-_RECORDED_PARAMETERS = ("id", "stop_writes_after", "no_secondary_promoted", "force", "dry_run", "type")
+_RECORDED_PARAMETERS = ("id", "stop_writes_after", "no_secondary_promoted", "force", "dry_run", "drill", "type")
 """The parameters that the record of a use shows. Others, such as an audit device's options, may hold credentials."""
 
 

@@ -12,6 +12,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
 from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.replication.drill_promotion import DRILL_WARNING
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.readiness import Readiness
 from holdfast.storage.barrier import Barrier
@@ -40,7 +41,9 @@ class Promoter:
         self._raft = raft
         self._barrier = barrier
 
-    async def promote(self, mode: Mode, *, force: bool) -> tuple[ReplicationState, tuple[str, ...]]:
+    async def promote(
+        self, mode: Mode, *, force: bool, drill: bool = False
+    ) -> tuple[ReplicationState, tuple[str, ...]]:
         """Promote this cluster, and return its new replication state and the warnings. Raise FailedPrecondition if the
         latest readiness check failed, unless `force` is set.
         """
@@ -50,8 +53,8 @@ class Promoter:
                 f"this secondary failed its readiness check ({'; '.join(result.problems)}), and after a promotion a"
                 " node would exit on reading a damaged record: promote another secondary, or add force"
             )
-        warnings = self._fencing_warnings()
-        replication_state = await self._replication.transitions.promote(mode, force=force)
+        warnings = [DRILL_WARNING] if drill else self._fencing_warnings()
+        replication_state = await self._replication.transitions.promote(mode, force=force, drill=drill)
         if replication_state.epoch.promotion is not None and replication_state.epoch.promotion.gaps:
             gaps = await find_gaps(self._raft, self._barrier())
             _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
@@ -65,6 +68,8 @@ class Promoter:
         result = await self._readiness.check()
         problems = self._readiness.problems()
         warnings, missing = self._fencing_warnings(), list[str]()
+        if self._replication.revocations.is_revoked:
+            warnings = [DRILL_WARNING]
         if mode is Mode.PERFORMANCE:
             warnings.append(_TOKENS_STAY)
         if not problems and transitions.may_have_gaps(mode):

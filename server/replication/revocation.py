@@ -17,6 +17,10 @@ from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import TERMS_MAX
 
 _STILL_ACCEPTED = "the revoked secondary can still create batch tokens that the other clusters accept, because "
+_NOT_TOLD = (
+    "the secondary could not be reached, so it does not know yet that it was revoked: until it does, `promote` makes it"
+    " act as production, and a drill needs `promote -drill -force`"
+)
 
 
 async def revoke_secondary(
@@ -24,7 +28,12 @@ async def revoke_secondary(
 ) -> tuple[str, ...]:
     """Revoke a secondary or its unused token. Returns warnings. Raises as `Secondaries.revoke`."""
     # The conflicting change may have activated this secondary, so the need for new keys is decided again.
-    return await reevaluate(replication.state_tracker, lambda: _revoke(name, replication, raft, seal, runtime))
+    before = replication.state_tracker.current
+    warnings = await reevaluate(replication.state_tracker, lambda: _revoke(name, replication, raft, seal, runtime))
+    revoked = next((entry.site for entry in (before.secondaries if before else ()) if entry.id == name), None)
+    if revoked is None or replication.in_drill() or await replication.revocations.send(revoked):
+        return warnings
+    return (*warnings, _NOT_TOLD)
 
 
 async def _revoke(

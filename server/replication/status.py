@@ -43,6 +43,9 @@ def status_of(
         "stop_writes_after_seconds": replication_state.stop_writes_after_s,
     }
     status["has_unsent"] = unsent.exists(replication.receiver.state)
+    status["drill"] = replication.in_drill()
+    if replication_state.role is Role.SECONDARY:
+        status["revoked"] = replication.revocations.is_revoked
     if mode is Mode.DR:
         status["merkle_root"] = replication.total.now().hex()
     if replication_state.role is Role.PRIMARY:

@@ -1,4 +1,4 @@
-"""Saves snapshots on a schedule. The job runs on every node, but acts only on an unsealed leader.
+"""Saves snapshots on a schedule. The job runs on every node, but acts only on an unsealed leader outside a drill.
 
 The next due time is derived from the newest snapshot in the target, so the schedule survives failovers and restarts.
 Each snapshot is verified by unpacking it into a scratch store, then uploaded and read back. Only then are old snapshots
@@ -19,6 +19,7 @@ from typing import TypeVar
 
 import structlog
 
+from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.restore import fill
 from holdfast.cluster.raft.state_machine import DATA
@@ -31,7 +32,7 @@ from holdfast.proto.errors import Corruption, Fatal, HoldfastError, NoSpace, Una
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata, SnapshotReader
 from holdfast.server.snapshots.s3 import S3Target
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
-from holdfast.server.snapshots.targets import FolderTarget, Stored, Target, name_of, outdated
+from holdfast.server.snapshots.targets import FolderTarget, Stored, Target, history_of, name_of, outdated
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.keys import successor
 from holdfast.storage.rocksdb import RocksStore
@@ -52,6 +53,8 @@ class SnapshotSchedule:
 
     folder: holds temporary files; emptied at startup.
     check_disk_space: raises NoSpace if disk space is below the reserve.
+    in_drill: returns whether the cluster is in a drill, in which it does not contact the target.
+    copy_id: returns what distinguishes this cluster from others with its cluster id.
     """
 
     def __init__(
@@ -65,8 +68,12 @@ class SnapshotSchedule:
         seal: SealManager,
         metrics: Metrics,
         check_disk_space: Callable[[], None],
+        in_drill: Callable[[], bool] = lambda: False,
+        copy_id: Callable[[], str] = str,
         runtime: Runtime,
     ) -> None:
+        self._in_drill = in_drill
+        self._copy_id = copy_id
         self.settings = settings
         self._target = target
         self._folder = folder
@@ -96,12 +103,26 @@ class SnapshotSchedule:
         return self._target.label
 
     async def stored(self) -> list[Stored]:
-        """Return this cluster's snapshots in the target, newest first. Raises Unavailable."""
-        cluster_id = self._seal.status().cluster_id
-        return await self._work(lambda: self._target.stored(cluster_id))
+        """Return the snapshots of this cluster and its predecessors in the target, newest first.
+
+        Raises Unavailable, and FailedPrecondition in a drill.
+        """
+        self._check_not_drill()
+        cluster_id, copy_id = self._seal.status().cluster_id, self._copy_id()
+        return history_of(await self._work(lambda: self._target.stored(cluster_id)), copy_id)
+
+    async def _own(self) -> list[Stored]:
+        """Return the snapshots that this cluster wrote, newest first."""
+        copy_id = self._copy_id()
+        return [one for one in await self.stored() if one.copy_id == copy_id]
+
+    def _check_not_drill(self) -> None:
+        if self._in_drill():
+            raise rejected_in_drill("does not contact its snapshot target")
 
     async def download(self, name: str, write: Callable[[bytes], None]) -> None:
         """Pass the content of a stored snapshot to `write` in parts, in a thread. Raises Unavailable."""
+        self._check_not_drill()
         await asyncio.to_thread(self._target.download, name, write)  # the worker must stay free for `stored`
 
     async def _work(self, job: Callable[[], T]) -> T:
@@ -111,7 +132,8 @@ class SnapshotSchedule:
 
     async def step(self) -> float:
         """Save a snapshot if one is due. This is a LeaderLoop step."""
-        led, self._leads = self._leads, bool(self._consensus.leader_term()) and not self._seal.sealed
+        leads = bool(self._consensus.leader_term()) and not self._seal.sealed and not self._in_drill()
+        led, self._leads = self._leads, leads
         if not self._leads:
             return LOOK_S
         if not led:
@@ -138,7 +160,7 @@ class SnapshotSchedule:
     async def _due(self) -> bool:
         now_s = self._runtime.wall_clock()
         if self._newest_s is None:
-            stored = await self.stored()
+            stored = await self._own()
             # Treat a future timestamp (clock skew, or a clock that was set back) as now.
             self._newest_s = min(stored[0].created_s, now_s) if stored else float("-inf")
         return now_s >= self._newest_s + self.settings.interval_s
@@ -164,7 +186,8 @@ class SnapshotSchedule:
                 await self._verify(partial)
             except Fatal as error:  # concerns the scratch store or the file, not the node's state
                 raise Unavailable(f"the snapshot could not be verified: {error.message}") from error
-            name = name_of(metadata)
+            self._check_not_drill()  # a restore may have begun one meanwhile
+            name = name_of(metadata, self._copy_id())
             await self._work(lambda: self._target.store(partial, name, sha256))
             size = await self._work(lambda: partial.stat().st_size)
         except OSError as error:
@@ -234,7 +257,7 @@ class SnapshotSchedule:
 
     async def _remove_old(self) -> None:
         settings = self.settings
-        stored = await self.stored()
+        stored = await self._own()
         old = outdated(stored, keep=settings.keep, keep_for_s=settings.keep_for_s, now_s=self._runtime.wall_clock())
         for one in old:
             await self._work(lambda one=one: self._target.remove(one.name))  # type: ignore[misc]

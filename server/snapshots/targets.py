@@ -1,8 +1,9 @@
 """The interface of snapshot targets, the folder target, and snapshot file names. `s3.py` has the S3 target.
 
-    holdfast-<first 8 digits of the cluster id>-<time, UTC>-<Raft index>.hfsnap
+    holdfast-<first 8 digits of the cluster id>-<time, UTC>-<Raft index>[-<copy id>].hfsnap
 
-Other clusters' snapshots in the same target are never listed or deleted.
+A restored copy has the cluster id of the original, and adds its copy id (`cluster/snapshot/copies.py`). A cluster
+deletes only the snapshots with its own cluster id and copy id.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from holdfast.proto.errors import Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata
 from holdfast.storage.folder import sync_folder
 
-_NAME = re.compile(r"holdfast-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-([0-9]{1,20})" + re.escape(SUFFIX))
+_NAME = re.compile(r"holdfast-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-([0-9]{1,20})(?:-([0-9a-f]{8}))?" + re.escape(SUFFIX))
 _TIME = "%Y%m%dT%H%M%SZ"
 READ_BYTES = 1024 * 1024
 UNFINISHED_S = 24 * 3600.0
@@ -36,6 +37,8 @@ class Stored:
     size: int
     created_s: float
     index: int
+    copy_id: str = ""
+    """Identifies the cluster that wrote it among those with the same cluster id; empty for the original."""
 
 
 class Target(Protocol):
@@ -63,10 +66,11 @@ class Target(Protocol):
         ...
 
 
-def name_of(metadata: SnapshotMetadata) -> str:
+def name_of(metadata: SnapshotMetadata, copy_id: str = "") -> str:
     """Return the file name for a snapshot."""
     created = datetime.fromisoformat(metadata.created).astimezone(UTC)
-    return f"holdfast-{metadata.cluster_id[:8]}-{created.strftime(_TIME)}-{metadata.index}{SUFFIX}"
+    copy = f"-{copy_id}" if copy_id else ""
+    return f"holdfast-{metadata.cluster_id[:8]}-{created.strftime(_TIME)}-{metadata.index}{copy}{SUFFIX}"
 
 
 def read_name(name: str, size: int, cluster_id: str) -> Stored | None:
@@ -78,12 +82,18 @@ def read_name(name: str, size: int, cluster_id: str) -> Stored | None:
         created = datetime.strptime(match[2], _TIME).replace(tzinfo=UTC)
     except ValueError:
         return None
-    return Stored(name, size, created.timestamp(), int(match[3]))
+    return Stored(name, size, created.timestamp(), int(match[3]), match[4] or "")
 
 
 def newest_first(found: Sequence[Stored | None]) -> list[Stored]:
     """Sort snapshots newest first, and drop None entries."""
     return sorted((one for one in found if one is not None), key=lambda one: (one.created_s, one.index), reverse=True)
+
+
+def history_of(stored: Sequence[Stored], copy_id: str) -> list[Stored]:
+    """Return a cluster's own snapshots and, for a copy, those that its predecessors saved before its oldest one."""
+    oldest_s = min((one.created_s for one in stored if one.copy_id == copy_id), default=float("inf"))
+    return [one for one in stored if one.copy_id == copy_id or (copy_id and one.created_s < oldest_s)]
 
 
 def outdated(stored: Sequence[Stored], *, keep: int, keep_for_s: float | None, now_s: float) -> list[Stored]:

@@ -33,6 +33,7 @@ from holdfast.core.plugin.node_actions import OPERATION_TOKEN
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
+from holdfast.server.replication.drill_promotion import DrillPromotion
 from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.gaps import find_gaps
@@ -96,6 +97,10 @@ _PROMOTE = {
         "Promote even if the data is from an earlier primary or failed the readiness check.", default=False
     ),
     "dry_run": Boolean("Change nothing, and return the report of promote-dry-run.", default=False),
+    "drill": Boolean("Whether the promotion begins a drill. Default: if this secondary knows that it was revoked."),
+}
+_PROMOTE_DRILL = {
+    "force": Boolean("As in promote. Also confirms a revocation that the primary could not report.", default=False)
 }
 _FILTER = {
     "mode": Text("deny excludes the listed paths; allow excludes all other mounts and namespaces.", required=True),
@@ -132,6 +137,7 @@ class ReplicationPaths:
         self._replication = replication
         self._readiness = readiness
         self._promoter = Promoter(replication, readiness, raft, lambda: seal.barrier)
+        self._drill = DrillPromotion(replication, raft, check_members)
         self._raft = raft
         self._consensus = consensus
         self._seal = seal
@@ -228,6 +234,13 @@ class ReplicationPaths:
                     f"{mode}/secondary/promote",
                     recovery(self._promote, "Promote this secondary to primary.", _PROMOTE, guard),
                     "Fails over to this secondary by making it a primary.",
+                    sudo=sudo,
+                ),
+                # A separate path, because 0.3.0 would ignore `drill` and act as production.
+                PathSpec(
+                    f"{mode}/secondary/promote-drill",
+                    recovery(self._promote_drill, "Promote a revoked secondary into a drill.", _PROMOTE_DRILL, guard),
+                    "Makes a revoked secondary a primary that does not act as production.",
                     sudo=sudo,
                 ),
                 # A separate path, because 0.2.0 would ignore an unknown `dry_run` parameter and promote.
@@ -463,8 +476,15 @@ class ReplicationPaths:
     async def _promote(self, ctx: ActionContext) -> Response:
         if ctx.data["dry_run"]:
             return await self._dry_run(ctx)
+        return await self._promote_as(ctx, drill=ctx.data["drill"])
+
+    async def _promote_drill(self, ctx: ActionContext) -> Response:
+        return await self._promote_as(ctx, drill=True)
+
+    async def _promote_as(self, ctx: ActionContext, *, drill: bool | None) -> Response:
         mode = await self._check_operation(ctx)
-        replication_state, warnings = await self._promoter.promote(mode, force=ctx.data["force"])
+        drill = await self._drill.decide(requested=drill, force=ctx.data["force"])
+        replication_state, warnings = await self._promoter.promote(mode, force=ctx.data["force"], drill=drill)
         return msgspec.structs.replace(self._changed("promoted", replication_state, mode), warnings=warnings)
 
     async def _dry_run(self, ctx: ActionContext) -> Response:

@@ -26,6 +26,7 @@ from holdfast.gateways.common.health import HealthReport
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
 from holdfast.server.sys import sys_mount
+from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
 from holdfast.server.sys.providers import provider_health
 from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
@@ -121,6 +122,7 @@ class SealPaths:
     on_quorum_return: the value of `seal.on_quorum_return`.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
     import_phase: returns the cluster's import phase; None while it cannot be read.
+    in_drill: returns whether the cluster is in a drill.
     found_cluster: called before initializing a node that has no cluster.
     join_problem: returns why the node has not joined a cluster automatically; may be empty.
     seconds_until_seal: returns how long the node stays unsealed without further quorum contact; None for no limit.
@@ -139,6 +141,7 @@ class SealPaths:
         health: Callable[[], HealthReport],
         reminder: Callable[[], str],
         import_phase: Callable[[], Phase | None] = lambda: None,
+        in_drill: Callable[[], bool] = lambda: False,
         found_cluster: Callable[[], Awaitable[None]] | None = None,
         join_problem: Callable[[], str] = str,
         seconds_until_seal: Callable[[], float | None] = lambda: None,
@@ -154,6 +157,7 @@ class SealPaths:
         self._health = health
         self._reminder = reminder
         self._import_phase = import_phase
+        self._in_drill = in_drill
         self._found_cluster = found_cluster
         self._join_problem = join_problem
         self._seconds_until_seal = seconds_until_seal
@@ -246,6 +250,7 @@ class SealPaths:
                 "state": report.state,
                 "node_id": report.node_id,
                 "server_time": rfc3339_of(now_s),
+                **({"drill": True} if report.drill else {}),
             }
         )
 
@@ -265,7 +270,7 @@ class SealPaths:
             unhealthy=unhealthy,
             join_problem=self._join_problem(),
         )
-        remaining_s = self._seconds_until_seal()
+        remaining_s, drill = self._seconds_until_seal(), self._in_drill()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -292,7 +297,8 @@ class SealPaths:
                 for peer in self._consensus.status().peers
             ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": step or advise(phase) or self._reminder(),
+            "next_step": step or (DRILL_ADVICE if drill else "") or advise(phase) or self._reminder(),
+            **({"drill": True} if drill else {}),
             **({} if phase is Phase.NONE else {"import_state": phase.value}),
         }
 

@@ -11,7 +11,7 @@ import msgspec
 
 from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.plugin import Operation, PathSpec, Response, Text
+from holdfast.core.plugin import Boolean, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
@@ -31,6 +31,7 @@ _RESTORE = {
         rule="64 hexadecimal digits",
     ),
     "holder": Text("The id of the node that received the snapshot file.", required=True),
+    "drill": Boolean("Put the cluster into a drill, in which it does not act as production.", default=False),
 }
 
 
@@ -113,7 +114,7 @@ class SnapshotPaths:
 
     async def _restore(self, ctx: ActionContext, *, force: bool = False) -> Response:
         sha256 = bytes.fromhex(ctx.data["sha256"])
-        done = await self._restorer.restore(sha256, holder=ctx.data["holder"], force=force)
+        done = await self._restorer.restore(sha256, holder=ctx.data["holder"], force=force, drill=ctx.data["drill"])
         return Response(data=msgspec.to_builtins(done))
 
     async def _force(self, ctx: ActionContext) -> Response:

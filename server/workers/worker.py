@@ -104,7 +104,7 @@ class Worker:
             engines=worker_engines(hsm=assignment.has_hsm),
             metrics=self._metrics,
             runtime=runtime,
-            audit=device_settings(config.audit, config.node_id, assignment.own_paths),
+            audit=device_settings(config.audit, config.node_id, assignment.own_paths, config.data_dir),
             on_audit_outage=self._report_audit_outage,
             **core_settings(config),
         )

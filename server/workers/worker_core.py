@@ -7,6 +7,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Unpack, cast
 
+from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.devices import AuditDevices
@@ -118,7 +119,7 @@ class WorkerCore:
 
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
         with suppress(Sealed):
-            if self.main.barrier().physical(TABLE_PATH) in changed:
+            if self.main.barrier().physical(TABLE_PATH) in changed or DRILL_KEY in changed:
                 self._spawn(self._close_disabled_devices())
 
     async def _close_disabled_devices(self) -> None:

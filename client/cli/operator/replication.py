@@ -181,9 +181,17 @@ def enable_secondary(app: App, secondary_token: str | None, performance: bool, c
     help="Promote even if this secondary's data came from an earlier primary or failed the -dry-run check.",
 )
 @click.option("--dry-run", is_flag=True, help="Only check the data, and show what a promotion would lose.")
+@click.option(
+    "--drill/--no-drill",
+    default=None,
+    help="Promote into a drill, in which the cluster does not act as production. Only for a revoked secondary, and the"
+    " default there.",
+)
 @yes_option
 @pass_app
-def promote(app: App, dr_operation_token: str, performance: bool, force: bool, dry_run: bool, yes: bool) -> None:  # noqa: FBT001
+def promote(
+    app: App, dr_operation_token: str, *, performance: bool, force: bool, dry_run: bool, drill: bool | None, yes: bool
+) -> None:
     """Promote this secondary to primary.
 
     The old primary does not need to be running. When it returns, it becomes a secondary of this cluster.
@@ -193,6 +201,7 @@ def promote(app: App, dr_operation_token: str, performance: bool, force: bool, d
       holdfast operator replication promote
       holdfast operator replication promote -dr-operation-token=- < token.txt
       holdfast operator replication promote -dry-run
+      holdfast operator replication promote -drill
     """
     if dry_run:
         path = f"{_base(performance)}/secondary/promote-dry-run"
@@ -203,7 +212,9 @@ def promote(app: App, dr_operation_token: str, performance: bool, force: bool, d
         return
     app.confirm("Writes that the primary has not replicated yet will be missing here until you re-apply them.", yes=yes)
     parameters: dict[str, Any] = {"force": True} if force else {}
-    _change(app, "secondary/promote", parameters | _operation(dr_operation_token, performance), performance=performance)
+    parameters |= {"drill": False} if drill is False else {}
+    path = "secondary/promote-drill" if drill else "secondary/promote"
+    _change(app, path, parameters | _operation(dr_operation_token, performance), performance=performance)
 
 
 @replication.command(context_settings=SETTINGS)
@@ -339,6 +350,10 @@ def _format_status(state: Mapping[str, Any]) -> str:
     facts: dict[str, object] = {"Mode": mode, "Epoch": state["epoch"]["number"]}
     if state["stop_writes_after_seconds"]:
         facts["Stops Writes After"] = f"{state['stop_writes_after_seconds']}s without a secondary"
+    if state.get("drill"):
+        facts["Drill"] = "yes: no other cluster is contacted"
+    if state.get("revoked"):
+        facts["Revoked"] = "yes: a promotion begins a drill"
     if state.get("has_unsent"):
         facts["Unsent Changes"] = "retained: see `holdfast operator replication unsent list`"
     if mode == "secondary":

@@ -17,6 +17,12 @@ from holdfast.client.snapshot_files import SnapshotInfo, inspect
 if TYPE_CHECKING:
     from holdfast.client.snapshots import RestoredState
 
+_ORIGINAL_MAY_RUN = (
+    "Warning: the snapshot is from another cluster, {name}, which may still be running. Once it is unsealed, this"
+    " cluster revokes leases and rotates passwords in the same external systems. Stop the original first, or restore"
+    " with -drill."
+)
+
 
 @click.group(cls=Group, context_settings=SETTINGS)
 def snapshot() -> None:
@@ -94,26 +100,34 @@ def inspect_(app: App, file: Path) -> None:
 @snapshot.command(context_settings=SETTINGS)
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--force", is_flag=True, help="Restore even if the snapshot's keys differ from the cluster's.")
+@click.option("--drill", is_flag=True, help="Restore for a test: the cluster does not act as production.")
 @yes_option
 @pass_app
-def restore(app: App, file: Path, force: bool, yes: bool) -> None:  # noqa: FBT001
+def restore(app: App, file: Path, force: bool, drill: bool, yes: bool) -> None:  # noqa: FBT001
     """Replace the cluster's state with a snapshot.
 
     Everything written since the snapshot is lost on every node: secrets, tokens, policies and mounts. Tokens revoked
     since then become valid again. A snapshot with different keys is rejected unless you pass -force; every node is then
     sealed and needs the snapshot's unseal keys.
 
+    With -drill, the cluster serves requests but changes no external system, and contacts no other cluster, audit
+    receiver or snapshot target. Use it whenever the cluster that saved the snapshot may still be running.
+
     \b
     Examples:
       holdfast operator raft snapshot restore holdfast.hfsnap
+      holdfast operator raft snapshot restore -yes -force -drill production.hfsnap
       holdfast operator raft snapshot restore -yes -force other-cluster.hfsnap
     """
     info = inspect(file)
     meter = Meter("Restoring")
     with app.client() as client:
+        target = client.sys.seal_status()
+        if force and not (drill or target.drill) and target.cluster_id != info.metadata.cluster_id:
+            click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
         if app.interactive and not yes:
-            _confirm(client.sys.seal_status().cluster_name, info, force=force)
-        done = client.snapshots.restore(file, force=force, progress=meter.show)
+            _confirm(target.cluster_name, info, force=force)
+        done = client.snapshots.restore(file, force=force, drill=drill, progress=meter.show)
     meter.end()
     app.show({"data": asdict(done) | {"file": str(file)}}, lambda: _outcome(done))
 
@@ -137,6 +151,8 @@ def _outcome(done: RestoredState) -> str:
         lines.append(f"These nodes will restore automatically when they can: {', '.join(done.unprepared)}.")
     if done.keys_replaced:
         lines.append("Every node is sealed. Unseal it with `holdfast operator unseal` and the snapshot's shares.")
+    if done.drill:
+        lines.append("The cluster is in a drill, and does not act as production: see `holdfast operator drill-state`.")
     return "\n".join(lines)
 
 

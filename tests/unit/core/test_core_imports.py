@@ -10,6 +10,7 @@ from support.core_node import CoreNode, Recording, settled
 from support.lease_rig import LeaseRig
 from support.stored_state import findings
 
+from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
@@ -25,6 +26,7 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
+from holdfast.storage.batch import Batch, Put
 
 DIGEST = {"digest": "a" * 64}
 EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
@@ -319,3 +321,51 @@ async def test_imported_rate_limits_apply_only_after_the_import() -> None:
     await node.ask("update", "sys/import/finish", DIGEST)
     with pytest.raises(Overloaded):
         await node.ask("read", "kv/a")
+
+
+async def set_drill(node: CoreNode, *, drill: bool) -> None:
+    batch = Batch(puts=(Put(DRILL_KEY, b"\x01"),)) if drill else Batch(deletes=(DRILL_KEY,))
+    await node.consensus.propose(batch, timeout_s=10)
+
+
+async def test_a_drill_holds_side_effects_and_periodic_tasks() -> None:
+    probe = Probe()
+    node = await CoreNode(engines=[probe]).bootstrap()
+    await node.ask("update", "sys/mounts/probe", {"type": "probe"})
+    await node.ask("update", "probe/rotate")
+    periodic = node.periodic_work(probe)
+    await set_drill(node, drill=True)
+    with pytest.raises(FailedPrecondition, match="drill-state end"):
+        await node.ask("update", "probe/rotate")
+    await periodic.step()
+    assert probe.calls == ["rotate"]
+    await set_drill(node, drill=False)
+    await node.ask("update", "probe/rotate")
+    await periodic.step()
+    assert probe.calls == ["rotate", "rotate", "periodic"]
+
+
+async def test_a_drill_holds_the_revocation_of_external_leases() -> None:
+    rig = LeaseRig()
+    rig.engine.revokes_in_view = False  # type: ignore[attr-defined]
+    await rig.node.bootstrap()
+    await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
+    await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
+    await rig.give()
+    await set_drill(rig.node, drill=True)
+    await rig.keep()
+    rig.advance(3600)
+    await rig.keep()
+    assert (len(await rig.live()), dict(rig.observer.revocations)) == (1, {})
+    await set_drill(rig.node, drill=False)
+    await rig.keep()
+    assert (await rig.live(), dict(rig.observer.revocations)) == (set(), {"revoked": 1})
+
+
+async def test_a_drill_closes_the_import_paths() -> None:
+    node = await importing(Probe())
+    await node.ask("update", "sys/import/finish", DIGEST)
+    await set_drill(node, drill=True)
+    for path, data in (("probe/import/hash", {"hash": "h"}), ("sys/import/begin", DIGEST), ("sys/import/activate", {})):
+        with pytest.raises(FailedPrecondition, match="import paths closed"):
+            await node.ask("update", path, data)

@@ -1,8 +1,12 @@
 """When a scheduled snapshot is tried again: soon where only room was missing, later and later after other failures."""
 
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from support.local_consensus import LocalConsensus
@@ -63,3 +67,55 @@ async def test_a_snapshot_is_put_off_while_there_is_no_room_and_an_unforeseen_er
         await schedule.step()
     assert (maker.asked, failures()) == (1, 6)
     schedule.stop()
+
+
+class Saving:
+    """A SnapshotMaker for an empty state. Its snapshots are dated by `clock`."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+
+    async def make(self) -> AsyncIterator[Any]:
+        created = datetime.fromtimestamp(self._clock(), UTC).isoformat()
+        yield SimpleNamespace(metadata=SimpleNamespace(cluster_id="8a7f0011-1", created=created, index=7), data=b"x")
+
+
+async def test_clusters_with_one_id_and_one_target_prune_only_their_own_snapshots(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s, target = 1e9, tmp_path / "target"
+    monkeypatch.setattr(SnapshotSchedule, "_verify", AsyncMock())
+    seal: Any = SimpleNamespace(sealed=False, status=lambda: SimpleNamespace(cluster_id="8a7f0011-1"))
+
+    def schedule(copy_id: str, *, drill: bool = False) -> SnapshotSchedule:
+        return SnapshotSchedule(
+            SnapshotSettings(target=str(target), keep=2),
+            FolderTarget(target),
+            folder=tmp_path / f"work-{copy_id}",
+            maker=Saving(lambda: now_s),
+            consensus=LocalConsensus(),
+            seal=seal,
+            metrics=Metrics(version="test"),
+            check_disk_space=lambda: None,
+            in_drill=lambda: drill,
+            copy_id=lambda: copy_id,
+            runtime=Runtime(wall_clock=lambda: now_s, monotonic=lambda: now_s),
+        )
+
+    async def run(*schedules: SnapshotSchedule) -> Counter[str]:
+        """Run five intervals, and count the snapshots in the target by their writer."""
+        nonlocal now_s
+        for _ in range(5):
+            now_s += original.settings.interval_s
+            for one in schedules:
+                await one.step()
+        return Counter(stored.copy_id for stored in FolderTarget(target).stored("8a7f0011-1"))
+
+    original, copy, drill = schedule(""), schedule("0000000a"), schedule("0000000b", drill=True)
+    assert await run(original) == {"": 2}
+    assert await run(copy, drill) == {"": 2, "0000000a": 2}
+    assert len(await copy.stored()) == 4  # its predecessor's are part of its history
+    assert await run(original, copy) == {"": 2, "0000000a": 2}  # in the same second, with the same index
+    assert [{stored.copy_id for stored in await one.stored()} for one in (original, copy)] == [{""}, {"0000000a"}]
+    for one in (original, copy, drill):
+        one.stop()
