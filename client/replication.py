@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import base64
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.client.sync import Client
-from holdfast.proto.errors import OutcomeUnknown
+from holdfast.proto.errors import FailedPrecondition, OutcomeUnknown
 
 DR = "sys/replication/dr"
+
+POLL_S = 0.5
 
 _BECOMES = {
     "secondary/enable": "secondary",
@@ -25,20 +28,44 @@ def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR
 
     If the response is lost, for example in a leader change, the request cannot be retried, because the change
     invalidates the token that authorized it. This function then reads the replication status, and raises OutcomeUnknown
-    unless the status shows the expected mode.
+    unless the status shows the expected mode or a promotion in progress.
     """
     try:
         return dict(client.logical.write(f"{base}/{path}", data).data or {})
     except OutcomeUnknown:
         status = dict(client.logical.read(f"{base}/status").data or {})
-        if path not in _BECOMES or status.get("mode") != _BECOMES[path]:
+        in_progress = _BECOMES.get(path) == "primary" and status.get("promotion")
+        if not in_progress and (path not in _BECOMES or status.get("mode") != _BECOMES[path]):
             raise
         return status
 
 
+def finish_promotion(client: Client, status: Mapping[str, Any], *, base: str = DR) -> dict[str, Any]:
+    """Wait for the end of the promotion that `status` shows in progress, if any, and return the resulting status.
+
+    Raises FailedPrecondition if the promotion ends without making the cluster a primary.
+    """
+    if not status.get("promotion"):
+        return dict(status)
+    while True:
+        time.sleep(POLL_S)
+        both = client.logical.read("sys/replication/status").data or {}  # `base` may not be the secondary's kind
+        if not any(kind.get("promotion") for kind in both.values()):
+            break
+    current = dict(both[base.rpartition("/")[2]])
+    follows = any(kind["mode"] == "secondary" and kind["epoch"] == status["epoch"] for kind in both.values())
+    if follows or current["mode"] != "primary":
+        raise FailedPrecondition(
+            "the promotion was cancelled, or abandoned after a change of the leader or the primary, and this cluster"
+            " remains a secondary: check the status, and promote again if that is still right"
+        )
+    return current
+
+
 def promote(secondary: Client, shares: Sequence[str]) -> None:
     """Promote a DR secondary to primary with its own key shares or recovery keys. Raises HoldfastError."""
-    change(secondary, "secondary/promote", {"dr_operation_token": operation_token(secondary, shares)})
+    status = change(secondary, "secondary/promote", {"dr_operation_token": operation_token(secondary, shares)})
+    finish_promotion(secondary, status)
 
 
 def operation_token(secondary: Client, shares: Sequence[str]) -> str:

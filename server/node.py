@@ -223,7 +223,7 @@ class Node:
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
         self._replication = NodeReplication(
-            config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime
+            config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime, self._can_audit
         )
         self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
 
@@ -491,6 +491,9 @@ class Node:
             if not self._raft.status().peers:
                 raise not_joined() from None
             raise
+
+    async def _can_audit(self) -> bool:
+        return await self._auditing.can_audit()
 
     async def _bootstrap(self, txn: Transaction) -> str:
         self._joining.bootstrap(txn)

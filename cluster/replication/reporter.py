@@ -25,7 +25,7 @@ RESPONSE_TIMEOUT_S = 5.0
 SILENT_LONGER_S = 60.0
 """How long a secondary withholds its status reports beyond the time at which its promotion was due, in seconds.
 
-After that, the promotion counts as abandoned.
+This covers a promotion whose first write has an unknown outcome. Every other one resumes the reports when it ends.
 """
 
 OnReported = Callable[[wire.Reported], Awaitable[None]]
@@ -82,7 +82,8 @@ class Reporter:
         )
         now_s = self._runtime.monotonic()
         if current is None or replication_state is None or primary is None:
-            if replication_state is None or replication_state.primary is not None or not self._raft.leader_term():
+            expected = replication_state is None or replication_state.primary is not None
+            if not self._raft.leader_term() or (expected and now_s >= self._silent_until_s):
                 self._last_s = now_s  # another node may have reported until now
             self._stamps.clear()
             await self.stop()

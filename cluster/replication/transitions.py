@@ -13,6 +13,7 @@ from holdfast.cluster.replication import drills, epochs, timelines, undo, unsent
 from holdfast.cluster.replication.epochs import EpochRelation, Fork
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.fencing import promotion_delay_s
+from holdfast.cluster.replication.promotion_wait import PromotionWait
 from holdfast.cluster.replication.receiver import Receiver
 from holdfast.cluster.replication.records import (
     BOOKMARK_KEY,
@@ -39,7 +40,9 @@ from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.state_writer import COMMIT_S, reevaluated
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import (
+    Conflict,
     FailedPrecondition,
+    OutcomeUnknown,
     Sealed,
     Unavailable,
 )
@@ -50,9 +53,6 @@ EPOCH_REVISIONS = 2**32
 """How far a promotion advances the revision, so that later writes at the old primary never share a revision with a
 different record here.
 """
-
-PROMOTION_WAIT_S_MAX = 25.0
-"""The longest wait inside a promotion request; a client would time out soon after."""
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -72,6 +72,7 @@ class Transitions(Secondaries):
         self._receiver = receiver
         self._reporter = reporter
         self._promotion = asyncio.Lock()
+        self.promotion_wait = PromotionWait(raft, state_tracker, reporter)
         self.find_gaps: Callable[[], Awaitable[tuple[bytes, ...]]] | None = None
         """Returns the key prefixes that a paths filter may have withheld from this cluster. Raises Sealed."""
 
@@ -247,26 +248,28 @@ class Transitions(Secondaries):
         force: promote even if the data is from an earlier primary.
         drill: begin a drill, in the batch that commits this cluster to the promotion.
         """
-        async with self._promotion:
-            return await self._become_primary(await self._begin_promotion(mode, force=force, drill=drill))
+        _, part = self._secondary(mode)
+        self._held(part, force=force)  # fail before the primary is affected
+        synced_ms = self._synced_ms()
+        async with self.promotion_wait.primary_stopped(part), self._promotion:
+            await self._begin_promotion(mode, force=force, drill=drill)
+            try:
+                return await self._become_primary(synced_ms)
+            except (Unavailable, Conflict) as error:
+                self._promoting()
+                raise OutcomeUnknown(
+                    f"the promotion has begun and was interrupted ({error.reason}). The leader finishes it: see"
+                    " `holdfast operator replication status`"
+                ) from error
 
     @reevaluated
-    async def _begin_promotion(self, mode: Mode, *, force: bool, drill: bool) -> int | None:
-        """Wait for the old primary to stop, and store the `promoting` flag. Return `_synced_ms` before the wait."""
-        _, part = self._secondary(mode)
-        self._held(part, force=force)
-        synced_ms = self._synced_ms()
-        await self._wait_for_fencing(part)
+    async def _begin_promotion(self, mode: Mode, *, force: bool, drill: bool) -> None:
+        """Store the `promoting` flag, which commits this cluster to the promotion."""
         replication_state, part = self._secondary(mode)
-        if part.superseded is not None:  # it has forgotten its primary and siblings, and would announce to nobody
-            self._reporter.resume()
-            raise FailedPrecondition(
-                f"{part.superseded.site.name} has just been promoted, and this cluster is about to follow it: check"
-                " the status, and promote again only if this cluster should replace that one"
-            )
+        self.promotion_wait.check()
+        self._held(part, force=force)
         more = drills.promotion_batch(self._raft.state, mode) if drill else None
         await self._store(replication_state.with_following(replace(part, promoting=True)), more)
-        return synced_ms
 
     async def resume_promotion(self) -> None:
         """Finish a promotion that was interrupted, on this or another leader."""
@@ -297,21 +300,20 @@ class Transitions(Secondaries):
             )
         return held
 
+    @reevaluated
     async def _become_primary(self, synced_ms: int | None = None) -> ReplicationState:
         """Complete a promotion by storing the replication state of a primary.
 
         The state's `promoting` flag must already be stored. That write makes any batch from the old primary that is
         still in flight conflict.
         """
-        replication_state = self._state_tracker.current
-        part = None if replication_state is None else replication_state.following
-        assert replication_state is not None
-        assert part is not None
+        _, part = self._promoting()
         held, mode = self._held(part, force=True), part.mode
         if held.behind:
             await self._roll_back()
         now_ms = self._runtime.now_ms()
         promotion = Promotion(held.revision, now_ms, synced_ms or now_ms, await self._gaps(mode))
+        replication_state, part = self._promoting()  # a report may have been stored meanwhile
         former = () if part.primary is None else (_old_primary_as_secondary(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
         siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
@@ -343,6 +345,13 @@ class Transitions(Secondaries):
         self._reporter.resume()
         _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
+
+    def _promoting(self) -> tuple[ReplicationState, ReplicationState]:
+        """Return the state and its secondary part, or raise Conflict if the `promoting` flag is gone."""
+        replication_state, part = self._state_tracker.current, self._state_tracker.following
+        if replication_state is None or part is None or not part.promoting:
+            raise Conflict("another change of this cluster's role ended the promotion: check the status")
+        return replication_state, part
 
     def _with_fence(self, primary: ReplicationState, stop_writes_after_s: int) -> ReplicationState:
         """Return a new primary's replication state with the old primary's `stop-writes-after` limit.
@@ -392,19 +401,6 @@ class Transitions(Secondaries):
                 " lost, `promote`, `update-primary` and `disable` work with an operation token, without"
                 " -performance"
             )
-
-    async def _wait_for_fencing(self, replication_state: ReplicationState) -> None:
-        """Wait until the `stop-writes-after` limit, if one is set, has made the old primary stop writing."""
-        if replication_state.stop_writes_after_s:
-            left_s = self._reporter.silence(promotion_delay_s(replication_state.stop_writes_after_s))
-            if left_s > PROMOTION_WAIT_S_MAX:
-                raise Unavailable(
-                    f"the old primary may accept writes for another {left_s:.0f} s, which this cluster would"
-                    " not receive: retry the promotion after that time",
-                    retry_after_ms=int(left_s * 1000),
-                )
-            _log.info("promotion_waits", seconds=left_s)
-            await asyncio.sleep(left_s)
 
     # Superseded
 

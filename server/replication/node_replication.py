@@ -59,6 +59,7 @@ class NodeReplication(Replication):
     The base class needs only Raft and a peer network, so the replication tests and simulations run it alone.
 
     proposing: the consensus that the node's other components write through.
+    can_audit: tests this node's audit devices.
     """
 
     def __init__(
@@ -70,6 +71,7 @@ class NodeReplication(Replication):
         barrier: Callable[[], Barrier],
         metrics: Metrics,
         runtime: Runtime,
+        can_audit: Callable[[], Awaitable[bool]],
     ) -> None:
         super().__init__(
             raft,
@@ -83,7 +85,7 @@ class NodeReplication(Replication):
         self._members = network
         serve_supported_level(network)
         self._proposing = proposing
-        self.readiness = Readiness(self, raft, barrier, runtime)
+        self.readiness = Readiness(self, raft, barrier, runtime, can_audit)
         metrics.add_collector(ReplicationCollector(self, self.readiness, raft, runtime))
 
     async def check_members(self) -> int:

@@ -2,22 +2,33 @@
 
 from __future__ import annotations
 
+import asyncio
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any
 
 import structlog
 
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.promotion_wait import POLL_S
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.core.request import Response
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.replication.drill_promotion import DRILL_WARNING
 from holdfast.server.replication.gaps import find_gaps
-from holdfast.server.replication.readiness import Readiness
+from holdfast.server.replication.readiness import CANNOT_AUDIT, Readiness
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.feature_level import FeatureLevel
 
+REQUEST_WAIT_S_MAX = 25.0
+"""The longest wait inside a promotion request; a client would time out soon after."""
+
+_IN_PROGRESS = (
+    "The promotion is in progress, and this cluster is not a primary yet. It has begun to fence the old primary, and"
+    " finishes in about {} s. To undo that, run `holdfast operator replication cancel-promotion`."
+)
 _TWO_PRIMARIES = (
     "stop-writes-after is not set, so there may be two primaries: unless the old primary is stopped or demoted, it"
     " accepts writes, rotates passwords and revokes leases until this cluster reaches it."
@@ -40,6 +51,48 @@ class Promoter:
         self._readiness = readiness
         self._raft = raft
         self._barrier = barrier
+        self._running: dict[object, asyncio.Task[Response]] = {}
+
+    async def serve(
+        self, mode: Mode, options: object, promote: Callable[[], Coroutine[Any, Any, Response]]
+    ) -> Response | None:
+        """Run `promote` independently of the request, or join the promotion with equal `options` that is in progress.
+
+        Return its response, or None if it has longer to wait than a request can.
+        """
+        is_long = self._replication.transitions.promotion_wait_s(mode) > REQUEST_WAIT_S_MAX
+        if (task := self._running.get(options)) is None:
+            task = self._running[options] = asyncio.ensure_future(promote())
+            task.add_done_callback(self._ended)
+        await asyncio.wait({task}, timeout=POLL_S if is_long else None)
+        return task.result() if task.done() else None
+
+    def cancel(self) -> None:
+        """Cancel the waiting promotion. Raises FailedPrecondition."""
+        self._replication.transitions.promotion_wait.cancel()
+        self._running.clear()  # the task ends by itself, and the next request must not join it
+
+    def _ended(self, task: asyncio.Task[Response]) -> None:
+        self._running = {options: other for options, other in self._running.items() if other is not task}
+        if not task.cancelled() and (error := task.exception()) is not None:
+            reason = error.message if isinstance(error, HoldfastError) else type(error).__name__
+            _log.warning("promotion_failed", message=reason)
+
+    async def progress_warnings(self, mode: Mode, *, drill: bool) -> tuple[str, ...]:
+        """Return the warnings for a promotion that outlasts its request."""
+        transitions = self._replication.transitions
+        warnings = [_IN_PROGRESS.format(math.ceil(transitions.promotion_wait.left_s or 0))]
+        warnings += [DRILL_WARNING] if drill else self._fencing_warnings()
+        if self._readiness.copied and transitions.may_have_gaps(mode):
+            gaps = await find_gaps(self._raft, self._barrier())
+            warnings += [gaps.warning()] if gaps.paths else []
+        return (*warnings, *await self._audit_warnings())
+
+    async def _audit_warnings(self) -> list[str]:
+        with suppress(Unavailable):  # a seal must not fail a promotion that has begun
+            if self._replication.state_tracker.whole:
+                await self._readiness.test_audit()
+        return [] if self._readiness.audit_works else [CANNOT_AUDIT]
 
     async def promote(
         self, mode: Mode, *, force: bool, drill: bool = False
@@ -59,7 +112,7 @@ class Promoter:
             gaps = await find_gaps(self._raft, self._barrier())
             _log.warning("replication_promoted_with_gaps", count=len(gaps.paths))
             warnings.append(gaps.warning())
-        return replication_state, tuple(warnings)
+        return replication_state, (*warnings, *await self._audit_warnings())
 
     async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:
         """Check that this secondary can decrypt and load its data. Return the report and a promotion's warnings."""

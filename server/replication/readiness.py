@@ -1,9 +1,9 @@
-"""Checks whether a secondary could serve if it were promoted. The check only reads."""
+"""Checks whether a secondary could serve if it were promoted. The check stores nothing."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 import structlog
@@ -20,6 +20,14 @@ from holdfast.storage.transaction import Transaction
 
 EVERY_S = 600.0
 """How often an unsealed secondary checks whether it could serve after a promotion, in seconds."""
+
+AUDIT_EVERY_S = 60.0
+"""How often a DR secondary, which otherwise records almost nothing, writes a test entry to its audit devices."""
+
+CANNOT_AUDIT = (
+    "no audit device works here, so the promoted cluster rejects every request until you repair one or run `holdfast"
+    " audit replace`. The promotion itself needs no audit device"
+)
 
 POLL_S = 1.0
 
@@ -42,17 +50,29 @@ class CheckResult:
 
 
 class Readiness:
-    """Checks on its leader that a secondary could serve if promoted. barrier: returns the barrier; raises Sealed."""
+    """Checks on its leader that a secondary could serve if promoted.
+
+    barrier: returns the barrier; raises Sealed.
+    can_audit: tests this node's audit devices.
+    """
 
     def __init__(
-        self, replication: Replication, raft: RaftNode, barrier: Callable[[], Barrier], runtime: Runtime
+        self,
+        replication: Replication,
+        raft: RaftNode,
+        barrier: Callable[[], Barrier],
+        runtime: Runtime,
+        can_audit: Callable[[], Awaitable[bool]],
     ) -> None:
         self._replication = replication
         self._raft = raft
         self._barrier = barrier
         self._runtime = runtime
         self._latest: tuple[object, CheckResult] | None = None
-        self._due_s = 0.0
+        self._due_s = self._audit_due_s = 0.0
+        self._can_audit = can_audit
+        self.audit_works = True
+        """The result of the latest test of the audit devices."""
 
     @property
     def result(self) -> CheckResult | None:
@@ -72,6 +92,9 @@ class Readiness:
 
     def problems(self) -> tuple[str, ...]:
         """Return the reasons why this secondary is not known to be promotable; none if it is."""
+        following = self._replication.state_tracker.following
+        if following is not None and following.superseded is not None:
+            return ("another cluster has just been promoted",)
         if not self.copied:
             return ("a copy has not ended",)
         try:
@@ -79,21 +102,32 @@ class Readiness:
         except (Sealed, Uninitialized):
             return ("the cluster is sealed",)
         result = self.result
-        return ("the data has not been checked yet",) if result is None else result.problems
+        if result is None:
+            return ("the data has not been checked yet",)
+        return result.problems if self.audit_works else (*result.problems, CANNOT_AUDIT)
 
     async def step(self) -> float:
         """Check whether this secondary could serve after a promotion, if that is due. A step of a LeaderLoop."""
-        if (
-            self._raft.leader_term()
-            and self.copied
-            and (self.result is None or self._runtime.monotonic() >= self._due_s)
-        ):
-            await self.check()
+        if self._raft.leader_term() and self.copied:
+            now_s = self._runtime.monotonic()
+            if self.result is None or now_s >= self._due_s:
+                await self.check()
+            elif now_s >= self._audit_due_s and (self._replication.state_tracker.closed or not self.audit_works):
+                await self.test_audit()
         return POLL_S
 
+    async def test_audit(self) -> None:
+        """Update `audit_works`. Raises Sealed."""
+        self.audit_works = await self._can_audit()
+        self._audit_due_s = self._runtime.monotonic() + AUDIT_EVERY_S
+
     async def check(self) -> CheckResult:
-        """Decrypt every record and load the namespace table and all mount tables. Raises Sealed."""
+        """Decrypt every record, load the namespace table and all mount tables, and test the audit devices. Raises
+        Sealed.
+        """
         subject = self._subject()
+        if self.copied:
+            await self.test_audit()
         records, undecryptable = await self._decrypt_all()
         problems = [f"{undecryptable} of {records} records cannot be decrypted"] if undecryptable else []
         try:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 import msgspec
 
 from holdfast.cluster.raft.consensus import ConsensusStatus
 from holdfast.cluster.replication import forks, unsent
+from holdfast.cluster.replication.promotion_wait import PromotionWait
 from holdfast.cluster.replication.records import Mode, ReplicationState, Role, Secondary, Site
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
@@ -50,7 +52,14 @@ def status_of(
         status["merkle_root"] = replication.total.now().hex()
     if replication_state.role is Role.PRIMARY:
         return status | _primary(replication, replication_state, mode, consensus, runtime)
+    status["promotion"] = _promotion(replication.transitions.promotion_wait)
     return status | _secondary(replication, replication_state, runtime) | _readiness(readiness)
+
+
+def _promotion(wait: PromotionWait) -> dict[str, Any] | None:
+    if (left_s := wait.left_s) is not None:
+        return {"state": "waiting", "wait_seconds": math.ceil(left_s)}
+    return {"state": "finishing", "wait_seconds": 0} if wait.is_finishing else None
 
 
 def _readiness(readiness: Readiness) -> dict[str, Any]:

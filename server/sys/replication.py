@@ -251,6 +251,12 @@ class ReplicationPaths:
                     sudo=sudo,
                 ),
                 PathSpec(
+                    f"{mode}/secondary/cancel-promotion",
+                    recovery(self._cancel_promotion, "Cancel a promotion that waits for fencing.", guard=guard),
+                    "Cancels a promotion in progress, so that the primary accepts writes again.",
+                    sudo=sudo,
+                ),
+                PathSpec(
                     f"{mode}/secondary/update-primary",
                     recovery(self._update, "Replicate from a different primary.", _UPDATE, guard),
                     "Points this secondary at a new primary, such as after a failover.",
@@ -483,9 +489,23 @@ class ReplicationPaths:
 
     async def _promote_as(self, ctx: ActionContext, *, drill: bool | None) -> Response:
         mode = await self._check_operation(ctx)
-        drill = await self._drill.decide(requested=drill, force=ctx.data["force"])
-        replication_state, warnings = await self._promoter.promote(mode, force=ctx.data["force"], drill=drill)
-        return msgspec.structs.replace(self._changed("promoted", replication_state, mode), warnings=warnings)
+        force = ctx.data["force"]
+        is_drill = await self._drill.decide(requested=drill, force=force)
+
+        async def promote() -> Response:
+            replication_state, warnings = await self._promoter.promote(mode, force=force, drill=is_drill)
+            return msgspec.structs.replace(self._changed("promoted", replication_state, mode), warnings=warnings)
+
+        if (response := await self._promoter.serve(mode, (mode, force, is_drill), promote)) is not None:
+            return response
+        warnings = await self._promoter.progress_warnings(mode, drill=is_drill)
+        return Response(data=self._status_of(mode), warnings=warnings)
+
+    async def _cancel_promotion(self, ctx: ActionContext) -> Response:
+        mode = await self._check_operation(ctx)
+        self._promoter.cancel()
+        self._event("replication_promotion_cancelled")
+        return Response(data=self._status_of(mode))
 
     async def _dry_run(self, ctx: ActionContext) -> Response:
         mode = await self._check_operation(ctx)

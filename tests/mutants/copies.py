@@ -107,8 +107,8 @@ MUTANTS = (
     Mutant(
         "promotion_does_not_wait",
         "two primaries take writes, though the first was to stop without its secondary",
-        source("transitions"),
-        "        await self._wait_for_fencing(part)\n",
+        source("promotion_wait"),
+        "            await self._wait(attempt)\n",
         "",
         (clusters("a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promotion_waits_for_that"),),
     ),

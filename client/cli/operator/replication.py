@@ -16,7 +16,7 @@ from holdfast.client.cli.operation_token_option import (
 from holdfast.client.cli.operator.unsent import unsent
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.text import input_joined, input_line
-from holdfast.client.replication import change
+from holdfast.client.replication import change, finish_promotion
 from holdfast.proto.errors import FailedPrecondition
 
 _BASE = "sys/replication"
@@ -187,14 +187,26 @@ def enable_secondary(app: App, secondary_token: str | None, performance: bool, c
     help="Promote into a drill, in which the cluster does not act as production. Only for a revoked secondary, and the"
     " default there.",
 )
+@click.option("--no-wait", is_flag=True, help="Return while a promotion that waits for fencing is still in progress.")
 @yes_option
 @pass_app
 def promote(
-    app: App, dr_operation_token: str, *, performance: bool, force: bool, dry_run: bool, drill: bool | None, yes: bool
+    app: App,
+    dr_operation_token: str,
+    *,
+    performance: bool,
+    force: bool,
+    dry_run: bool,
+    drill: bool | None,
+    no_wait: bool,
+    yes: bool,
 ) -> None:
     """Promote this secondary to primary.
 
     The old primary does not need to be running. When it returns, it becomes a secondary of this cluster.
+
+    With stop-writes-after, the promotion first fences the old primary and waits until that has stopped. Interrupting
+    this command does not end the promotion; `cancel-promotion` does.
 
     \b
     Examples:
@@ -214,7 +226,26 @@ def promote(
     parameters: dict[str, Any] = {"force": True} if force else {}
     parameters |= {"drill": False} if drill is False else {}
     path = "secondary/promote-drill" if drill else "secondary/promote"
-    _change(app, path, parameters | _operation(dr_operation_token, performance), performance=performance)
+    parameters |= _operation(dr_operation_token, performance)
+    with app.client() as client:
+        state = change(client, path, parameters, base=_base(performance))
+        _show(app, state if no_wait else finish_promotion(client, state, base=_base(performance)))
+
+
+@replication.command("cancel-promotion", context_settings=SETTINGS)
+@required_operation_token
+@_performance
+@pass_app
+def cancel_promotion(app: App, dr_operation_token: str, *, performance: bool) -> None:
+    """Cancel a promotion that waits for the old primary to stop.
+
+    This cluster remains a secondary, and its primary accepts writes again within seconds.
+
+    \b
+    Example:
+      holdfast operator replication cancel-promotion -dr-operation-token=- < token.txt
+    """
+    _change(app, "secondary/cancel-promotion", _operation(dr_operation_token, performance), performance=performance)
 
 
 @replication.command(context_settings=SETTINGS)
@@ -392,6 +423,9 @@ def _secondary(state: Mapping[str, Any]) -> dict[str, object]:
         "Can Be Promoted": "yes" if state["whole"] else f"not yet: {'; '.join(problems)}",
         "Last Contact": state["last_contact"] or "never",
     }
+    if promotion := state.get("promotion"):
+        waiting = f"fencing the primary for another {promotion['wait_seconds']}s; `cancel-promotion` undoes it"
+        facts["Promotion"] = waiting if promotion["state"] == "waiting" else promotion["state"]
     if state.get("last_check"):
         facts["Last Check"] = state["last_check"]
     if state["activity"] == "copying":

@@ -29,8 +29,10 @@ ACCEPTING_ROUTES = {
         for path in (
             "primary/demote",
             "primary/revoke-secondary",
+            "secondary/cancel-promotion",
             "secondary/disable",
             "secondary/promote",
+            "secondary/promote-drill",
             "secondary/promote-dry-run",
             "secondary/update-primary",
         )

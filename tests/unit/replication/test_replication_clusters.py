@@ -174,22 +174,6 @@ async def test_a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promoti
 
 
 @virtual
-async def test_a_promotion_that_has_long_to_wait_says_for_how_long() -> None:
-    async with clusters("A", "B") as (a, b):
-        await copy(b, a)
-        await (await a.leading()).transitions.stop_writes_after(60)
-        await until(lambda: all(p.state_tracker.current.stop_writes_after_s == 60 for p in b.parts.values()), "B knows")
-        transitions = (await b.leading()).transitions
-        with pytest.raises(Unavailable, match=r"another 7\d s") as refused:
-            await transitions.promote(force=False)
-        await asyncio.sleep((refused.value.retry_after_ms or 0) / 1000)
-        with pytest.raises(Unavailable, match="older than 60 s"):
-            await a.write("x", b"1")
-        await transitions.promote(force=False)
-        await b.write("x", b"1")
-
-
-@virtual
 async def test_a_primary_that_is_to_have_a_secondary_stops_when_that_is_there_and_does_not_get_on() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)

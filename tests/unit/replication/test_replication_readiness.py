@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from support.keyed_clusters import JOIN_PATH, KeyedCluster, keyed_clusters
@@ -29,7 +29,9 @@ class Secondary:
             cluster.parts["a"],
             cluster.runtime("a"),
         )
-        self.readiness = readiness.Readiness(self.replication, cluster.raft, lambda: cluster.seal.barrier, self.runtime)
+        self.readiness = readiness.Readiness(
+            self.replication, cluster.raft, lambda: cluster.seal.barrier, self.runtime, AsyncMock(return_value=True)
+        )
         self.promoter = Promoter(self.replication, self.readiness, cluster.raft, lambda: cluster.seal.barrier)
 
     def status(self) -> dict[str, Any]:
