@@ -107,11 +107,13 @@ class ReplicationStateWriter:
     def _fence(self) -> Batch:
         """Return a batch that rewrites the keyring record, so that all writes in flight conflict.
 
-        Every write has that record's revision as a precondition.
+        Every write has that record's revision as a precondition. So has this batch, or it would undo a key rotation
+        that is in flight.
         """
         keyring = self._raft.state.get(KEYRING_KEY)
         assert keyring is not None, "a cluster that replicates has keys"
-        return Batch(puts=(Put(KEYRING_KEY, keyring.value),))
+        unchanged = Precondition(KEYRING_KEY, keyring.revision)
+        return Batch(puts=(Put(KEYRING_KEY, keyring.value),), preconditions=(unchanged,))
 
     async def _store(self, replication_state: ReplicationState, more: Batch | None = None) -> ReplicationState:
         more = more or Batch()

@@ -146,6 +146,7 @@ class Transitions(Secondaries):
         async with self._promotion:
             if self._state_tracker.current is not None and self._state_tracker.following is None:
                 raise FailedPrecondition("this cluster has become a primary meanwhile: demote it first")
+            await self._follow_successor()  # only the announcement knows where the two logs diverged
             keys_differ = adopt_keys is not None and bool((await adopt_keys()).puts)
             if keys_differ and self._keeps_replicas(mode):
                 raise FailedPrecondition(
@@ -221,7 +222,7 @@ class Transitions(Secondaries):
             puts[timelines.OWN_KEY] = timelines.put(timelines.OWN_KEY, ())
         final_puts = tuple(put for key, put in puts.items() if key not in taken_over.deletes)
         deletes = (*taken_over.deletes, *drills.obsolete_after_following(self._raft.state))
-        return await self._store(replication_state, Batch(puts=final_puts, deletes=deletes))
+        return await self._store(replication_state, replace(fence, puts=final_puts, deletes=deletes))
 
     @reevaluated
     async def forget_primary(self, mode: Mode) -> ReplicationState:
@@ -445,13 +446,16 @@ class Transitions(Secondaries):
         secondary.
         """
         async with self._promotion:
-            part = self._state_tracker.following
-            if part is None or (pending := part.superseded) is None:
-                return
-            await self._roll_back()
-            await self._retain_before_following(part, pending.epochs, pending.mode, pending.divergence)
-            name, shared = pending.secondary_id, pending.divergence.shared
-            await self._follow(pending.site, pending.epochs, name, Batch(), pending.mode, part.upstream, shared)
+            await self._follow_successor()
+
+    async def _follow_successor(self) -> None:
+        part = self._state_tracker.following
+        if part is None or (pending := part.superseded) is None:
+            return
+        await self._roll_back()
+        await self._retain_before_following(part, pending.epochs, pending.mode, pending.divergence)
+        name, shared = pending.secondary_id, pending.divergence.shared
+        await self._follow(pending.site, pending.epochs, name, Batch(), pending.mode, part.upstream, shared)
 
     async def _retain_before_following(
         self, part: ReplicationState, theirs: Sequence[Epoch], mode: Mode, divergence: Divergence

@@ -92,7 +92,7 @@ MUTANTS = (
         "superseded_without_a_fence",
         "a write that was under way when another cluster was promoted is acknowledged, and in no list",
         source("state_writer"),
-        "return Batch(puts=(Put(KEYRING_KEY, keyring.value),))",
+        "return Batch(puts=(Put(KEYRING_KEY, keyring.value),), preconditions=(unchanged,))",
         "return Batch()",
         (clusters("writes_that_are_under_way_when_a_primary_is_superseded_do_not_take_effect"),),
     ),

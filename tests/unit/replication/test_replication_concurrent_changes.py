@@ -1,14 +1,16 @@
 """Changes of the replication state that coincide with each other, or with a report that the leader stores."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
+from support.keyed_clusters import keyed_clusters
 from support.two_clusters import clusters, copy
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode, Role
-from holdfast.proto.errors import FailedPrecondition, PermissionDenied
+from holdfast.proto.errors import Conflict, FailedPrecondition, PermissionDenied
 
 AT_PRIMARY = {
     "invite": (lambda changes: changes.invite("new", ttl_s=60), lambda state: state.invitations[0].id == "new"),
@@ -85,3 +87,17 @@ async def test_a_secondary_token_admits_only_one_of_two_concurrent_clusters() ->
         )
         assert (first.site.cluster_id, type(second)) == ("one", PermissionDenied)
         assert len(primary.state_tracker.current.secondaries) == 2
+
+
+@pytest.mark.parametrize("delay_s", [0, 0.0002, 0.0004])
+@virtual
+async def test_a_demotion_does_not_undo_a_concurrent_key_rotation(delay_s: float) -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        before = london.shared_keyring
+        rotation = asyncio.create_task(london.rotate())
+        await asyncio.sleep(delay_s)
+        with suppress(Conflict):
+            await london.parts["a"].transitions.demote()
+        await rotation
+        assert london.shared_keyring != before

@@ -12,7 +12,7 @@ from support.memory_store import MemoryStore
 from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
-from holdfast.cluster.replication import unsent
+from holdfast.cluster.replication import timelines, unsent
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.timeline_writer import TimelineWriter
 
@@ -107,6 +107,22 @@ async def test_secondary_stops_at_a_fork_and_its_promotion_retains_the_primarys_
         await paris.promote(mode)
         await london.catch_up(paris)
         assert (await london.get("shared/lost"), retained(london)) == (b"1", {"new"})
+
+
+@virtual
+async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_primarys_writes(tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        lose = await rebuild(london, tmp_path)
+        await asyncio.sleep(200)  # the revisions of a rebuilt cluster stay below these for a while
+        await fork(london, paris, lose, writes=1)
+        await paris.promote()
+        await asyncio.sleep(10)
+        promoted, old = paris.parts["a"], london.parts["a"].transitions
+        epochs, timeline = promoted.state_tracker.current.epochs, timelines.own(paris.raft.state)
+        await old.superseded(promoted.site(), epochs, "london", Mode.DR, timeline)
+        await old.follow(promoted.site(), epochs, "london", timeline=timeline)
+        assert "new" in retained(london)
 
 
 @each_loss
