@@ -25,6 +25,7 @@ from holdfast.core import audit, tokens
 from holdfast.core.access.engine import AccessAnalysisEngine
 from holdfast.core.access.evaluator import Services
 from holdfast.core.audit import AuditSource, AuditTrail
+from holdfast.core.audit.trail import CANCELLED
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.engine import AuditSearchEngine
 from holdfast.core.audit_search.node import NodeSearch
@@ -63,6 +64,7 @@ from holdfast.core.pipeline.effect_guard import EffectGuard
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
+from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.write_path import WritePath, refusal_error, run
 from holdfast.core.pipeline.write_retries import WriteRetries
@@ -252,6 +254,7 @@ class Core:
             deferral=Deferral(engines, self._gate),
             in_worker=main is not None,
         )
+        self._shield = Shield(runtime.on_fatal)
         self._actions = ActionRunner(
             node_id,
             consensus=consensus,
@@ -261,6 +264,7 @@ class Core:
             accept=self._accept,
             write=self._write,
             audited=self._audited,
+            shield=self._shield,
             gate=self._gate,
         )
         self._retries = WriteRetries(
@@ -363,7 +367,7 @@ class Core:
             raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         if not status.ready:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
-        return await self._audited(call, self._writes.commit(call))
+        return await self._commit(call)
 
     async def commit_for_worker(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
         """Propose a batch that a worker process evaluated. Raises Sealed and the errors of `Consensus.propose`.
@@ -688,13 +692,13 @@ class Core:
         if self._main is not None:
             if not self._main.accepts_batches:
                 raise HandOver
-            return await self._audited(call, self._writes.commit(call))
+            return await self._commit(call)
         clock = asyncio.get_running_loop().time
         handed_over_at = clock() + self._limits.hand_over_s
         for attempt in itertools.count():
             if await self._is_leader(call):
                 try:
-                    return await self._audited(call, self._writes.commit(call))
+                    return await self._commit(call)
                 except NotLeader:
                     pass
                 except Unavailable as error:
@@ -724,6 +728,12 @@ class Core:
             await self._committer.pause(call, attempt)
             self._gate()
         raise AssertionError("unreachable code: the write retry loop ends only by returning or raising")
+
+    async def _commit(self, call: Call) -> Response:
+        """Commit a write here and audit its outcome. Once an audited write is proposed, its caller cannot cancel it."""
+        if not (await self._audit.current(call.begun or self._committer.transaction())).active:
+            return await self._audited(call, self._writes.commit(call))
+        return await self._shield.run(lambda: self._audited(call, self._writes.commit(call)), lambda: call.proposed)
 
     async def _is_leader(self, call: Call) -> bool:
         """Return whether this node is the leader. If so, it has applied everything committed in earlier terms."""
@@ -808,9 +818,14 @@ class Core:
             result = await self._within_deadline(call, work)
         except asyncio.CancelledError:
             call.trail.abandoned()
+            if not call.proposed:
+                call.trail.close(CANCELLED)
             raise
-        except (AuditFailed, NotLeader):
-            raise  # nothing to audit: another node will decide, or auditing has failed
+        except NotLeader as error:
+            call.trail.close(error.reason)  # another node will decide
+            raise
+        except AuditFailed:
+            raise
         except HoldfastError as error:
             try:
                 await call.trail.outcome(error=error)

@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
-from holdfast.core.audit_search.lines import GROUP_FIELDS
-from holdfast.core.audit_search.messages import Query, Result
+from holdfast.core.audit_search.lines import GROUP_FIELDS, finds_unanswered
+from holdfast.core.audit_search.messages import OUTCOMES, Gap, GapReason, Query, Result
 from holdfast.core.audit_search.node import KILL_AFTER_S, NodeSearch
 from holdfast.proto.errors import Fatal, Unimplemented
 from holdfast.server.forwarding import call_member
@@ -22,6 +22,8 @@ class _Search(msgspec.Struct, frozen=True):
     device_uuid: str
     query: Query
     timeout_s: float
+    outcomes: int = 3
+    """The number of outcomes in each of the caller's histogram buckets. Release 0.3 has no `unknown`."""
 
 
 class SearchPeers:
@@ -45,9 +47,16 @@ class SearchPeers:
 
     async def search(self, node_id: str, device_uuid: str, query: Query, timeout_s: float) -> Result:
         """Run `NodeSearch.search` on a member. Raises its errors, and Unimplemented if the member is too old."""
-        payload = msgspec.msgpack.encode(_Search(device_uuid, query, timeout_s))
+        payload = msgspec.msgpack.encode(_Search(device_uuid, query, timeout_s, len(OUTCOMES)))
         reply = await call_member(self._calls, node_id, SEARCH_CALL, payload, timeout_s=timeout_s + KILL_AFTER_S)
-        return await asyncio.to_thread(decode_message, reply, Result, "the result of an audit search")
+        result = await asyncio.to_thread(decode_message, reply, Result, "the result of an audit search")
+        if not result.has_unanswered:
+            result.buckets = {start: [*counts, 0] for start, counts in result.buckets.items()}
+            if finds_unanswered(query.filter):
+                message = "the node runs release 0.3, which omits requests without a response: upgrade it"
+                period = {"start": query.start, "end": query.end}
+                result.gaps.append(Gap(node=node_id, **period, reason=GapReason.OLDER_RELEASE, message=message))
+        return result
 
     async def _serve(self, caller: str, payload: bytes) -> bytes:
         try:
@@ -56,4 +65,7 @@ class SearchPeers:
             search = None
         if search is None or any(name not in GROUP_FIELDS for fields in search.query.groupings for name in fields):
             raise Unimplemented("this node does not support the audit search of a newer release: upgrade it")
-        return msgspec.msgpack.encode(await self._local.search(search.device_uuid, search.query, search.timeout_s))
+        result = await self._local.search(search.device_uuid, search.query, search.timeout_s)
+        last = search.outcomes - 1  # outcomes that the caller does not know count as its last one, `error`
+        result.buckets = {start: [*counts[:last], sum(counts[last:])] for start, counts in result.buckets.items()}
+        return msgspec.msgpack.encode(result)

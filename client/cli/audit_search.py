@@ -19,7 +19,7 @@ _SEARCH_S_MAX = 25.0
 
 _BAR_WIDTH = 40
 
-_OUTCOMES = ("success", "denied", "error")
+_OUTCOMES = ("success", "denied", "error", "unknown")
 
 
 def period_options(default: str) -> Callable[[F], F]:
@@ -149,10 +149,14 @@ def _format_entries(entries: Sequence[Mapping[str, Any]]) -> str:
 
 
 def _format_histogram(buckets: Sequence[Mapping[str, Any]]) -> str:
-    totals = [sum(bucket[outcome] for outcome in _OUTCOMES) for bucket in buckets]
+    totals = [sum(bucket.get(outcome, 0) for outcome in _OUTCOMES) for bucket in buckets]
     largest = max(totals, default=0) or 1
     rows = [
-        [short_time(bucket["time"]), *(bucket[name] for name in _OUTCOMES), "#" * -(-total * _BAR_WIDTH // largest)]
+        [
+            short_time(bucket["time"]),
+            *(bucket.get(name, 0) for name in _OUTCOMES),
+            "#" * -(-total * _BAR_WIDTH // largest),
+        ]
         for bucket, total in zip(buckets, totals, strict=True)
     ]
-    return table(["From", "Success", "Denied", "Error", ""], rows)
+    return table(["From", "Success", "Denied", "Error", "Unknown", ""], rows)

@@ -33,6 +33,9 @@ _UNAUTHENTICATED_CLEAR_CHARS_MAX = 2048
 EFFECTS_MAX = 4096
 """The maximum number of effects in one entry. The largest bulk import has 3,000."""
 
+CANCELLED = "CANCELLED"
+"""The error in the response entry of a request that its client abandoned before anything was proposed."""
+
 
 class AuditContext(NamedTuple):
     """The audit state that identical requests share, cached with their authorization decision.
@@ -201,10 +204,17 @@ class AuditTrail:
                 self._deciding = self._broker.begin((self._like.encode(),))
 
     def abandoned(self) -> None:
-        """Write the pending audit entry (allowed or denied) of a cancelled request, which gets no response entry."""
+        """Write the pending audit entry (allowed or denied) of a cancelled request."""
         if self._noted is not None and self._broker is not None:
             self._broker.begin((self._noted.encode(),))
             self._noted, self._decided = None, True
+
+    def close(self, reason: str) -> None:
+        """If `begin_decision` wrote the request's entry, add a response entry that says why it had no effect here."""
+        if self._like is not None and self._broker is not None:
+            entry = msgspec.structs.replace(self._like, type="response", time=rfc3339(self._now()), error=reason)
+            self._broker.begin((entry.encode(),))
+            self._like, self._decided = None, False  # another attempt gets its own entries
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
         """Write the response's audit entry, and wait for the request's if it is in flight. Raises AuditFailed."""

@@ -56,7 +56,7 @@ _FIELDS: Mapping[str, Field] = {
     **period_fields(_DEFAULT_HOURS),
     "path": Text('Path of the request or of one of its effects, in its namespace. A trailing "*" matches any suffix.'),
     "operation": Text("Operation of the request, such as read or update, or the name of an event."),
-    "outcome": Text("Outcome of the request.", choices=OUTCOMES),
+    "outcome": Text("Outcome of the request. It is unknown if the log has no response.", choices=OUTCOMES),
     "entity_id": Text("ID of the caller's entity."),
     "display_name": Text("Display name of the caller's token."),
     "accessor": Text("Accessor of the caller's token, or its hash from an audit entry.", secret=True),

@@ -10,7 +10,16 @@ from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.audit_search.messages import DENIED, ERROR, HASH_PREFIX, SUCCESS, Entry, Filter
+from holdfast.core.audit_search.messages import (
+    DENIED,
+    ERROR,
+    HASH_PREFIX,
+    OUTCOME_UNKNOWN,
+    SUCCESS,
+    UNKNOWN,
+    Entry,
+    Filter,
+)
 
 FULL_LINE_BYTES_MAX = 64 * 1024
 """The longest log line that is returned whole."""
@@ -21,7 +30,7 @@ _EFFECTS_MAX = 16
 _CLEAR_VALUE_BYTES_MAX = 256
 """The longest unhashed parameter value that is part of a group's key. A longer one is treated as hashed."""
 
-_DENIALS = frozenset(("PERMISSION_DENIED", "UNAUTHENTICATED"))
+_OUTCOME_BY_ERROR = {"": SUCCESS, "PERMISSION_DENIED": DENIED, "UNAUTHENTICATED": DENIED, OUTCOME_UNKNOWN: UNKNOWN}
 
 MALFORMED = (msgspec.MsgspecError, ValueError, RecursionError)
 """The errors that parsing a damaged line can raise."""
@@ -96,7 +105,7 @@ class Line(msgspec.Struct, frozen=True, gc=False):
     @property
     def outcome(self) -> str:
         """One of OUTCOMES."""
-        return SUCCESS if not self.error else DENIED if self.error in _DENIALS else ERROR
+        return _OUTCOME_BY_ERROR.get(self.error, ERROR)
 
     @property
     def policies(self) -> tuple[str, ...]:
@@ -172,6 +181,11 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
 """The values by which entries can be grouped."""
 
 
+def finds_unanswered(filter_: Filter) -> bool:
+    """Return whether a request without a response can match a filter in place of that response."""
+    return filter_.type == "response" and filter_.outcome in ("", UNKNOWN)
+
+
 class Matcher:
     """Applies a filter.
 
@@ -182,7 +196,10 @@ class Matcher:
     def __init__(self, filter_: Filter) -> None:
         self.needles: list[bytes] = [b'{"time":"'] if filter_.type == "any" else []
         self._conditions: list[Callable[[Line], bool]] = []
-        if filter_.type != "any":
+        if finds_unanswered(filter_):  # the scanner passes only those requests that have no response
+            self.needles.append(b'"type":"re')
+            self._conditions.append(lambda line: line.type != "event")
+        elif filter_.type != "any":
             self._require("type", filter_.type, f'"type":"{filter_.type}"'.encode())
         for attribute, value in (
             ("request.id", filter_.request_id),
@@ -195,7 +212,7 @@ class Matcher:
             if value:
                 self._require(attribute, value, msgspec.json.encode(value))
         if filter_.outcome:
-            self._require("outcome", filter_.outcome, b"" if filter_.outcome == SUCCESS else b',"error":"')
+            self._require("outcome", filter_.outcome, b"" if filter_.outcome in (SUCCESS, UNKNOWN) else b',"error":"')
         if policy := filter_.policy:
             self.needles.append(msgspec.json.encode(policy))
             self._conditions.append(lambda line: policy in line.auth.policies or policy in line.auth.identity_policies)

@@ -11,7 +11,10 @@ from typing import Any
 
 import msgspec
 
-SUCCESS, DENIED, ERROR = OUTCOMES = "success", "denied", "error"
+SUCCESS, DENIED, ERROR, UNKNOWN = OUTCOMES = "success", "denied", "error", "unknown"
+
+OUTCOME_UNKNOWN = "OUTCOME_UNKNOWN"
+"""The error of a request that may or may not have taken effect."""
 
 HASH_PREFIX = "hmac-sha256:"
 
@@ -31,7 +34,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
 
     namespace, namespace_id: the path and the ID of the namespace that is searched.
     recursive: match the entries of its descendants too.
-    type: "request", "response", "event" or "any".
+    type: "request", "response", "event" or "any". "response" includes each request that has no response.
     path: an exact path, or a prefix followed by "*".
     accessor, token: hashes.
     network: a CIDR block.
@@ -145,6 +148,7 @@ class Result(_Message, kw_only=True):
     groups: the groups of each of the query's groupings.
     groups_truncated: some entries are in no group, because there were too many groups.
     stopped_at: if time ran out, the time since which all entries were examined; otherwise "".
+    has_unanswered: requests without a response were searched too. False from a node that runs 0.3.
     """
 
     nodes: list[str] = []
@@ -154,6 +158,7 @@ class Result(_Message, kw_only=True):
     groups: list[list[Group]] = []
     groups_truncated: bool = False
     stopped_at: str = ""
+    has_unanswered: bool = False
     gaps: list[Gap] = []
 
 

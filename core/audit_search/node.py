@@ -128,7 +128,7 @@ class NodeSearch:
         finally:
             self._searches -= 1
         self._transaction()  # withhold the result if the node was sealed meanwhile
-        result.nodes = [self.node_id]
+        result.nodes, result.has_unanswered = [self.node_id], True
         gaps = [*result.gaps, *(gap for failed, gap in self._failures if failed == path)]
         if result.stopped_at:
             message = "the search ran out of time: shorten the period, add a filter or increase the timeout"

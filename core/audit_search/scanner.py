@@ -18,10 +18,11 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.audit_search.lines import GROUP_FIELDS, MALFORMED, Line, Matcher, parse_line
+from holdfast.core.audit_search.lines import GROUP_FIELDS, MALFORMED, Line, Matcher, finds_unanswered, parse_line
 from holdfast.core.audit_search.log_files import WriterLog, last_write_time, list_writers
 from holdfast.core.audit_search.messages import (
     GROUPS_MAX,
+    OUTCOME_UNKNOWN,
     OUTCOMES,
     Entry,
     Gap,
@@ -32,6 +33,7 @@ from holdfast.core.audit_search.messages import (
     ScanJob,
     shift,
 )
+from holdfast.core.audit_search.unanswered import TIME, Unanswered
 
 RESPONSE_DELAY_S, REQUEST_DELAY_S = 5.0, 100.0
 """How long after the time that it shows a line may have been written: a response or an event, and a request."""
@@ -110,6 +112,7 @@ class _Scan:
         self._collector = _Collector(job.query)
         self._needle, self._chunks = b"", 0
         self._damaged = 0
+        self._unanswered = Unanswered(REQUEST_DELAY_S) if finds_unanswered(job.query.filter) else None
 
     def run(self) -> Result:
         query, deadline = self._query, self._job.deadline
@@ -131,12 +134,14 @@ class _Scan:
         """Read the logs backward in step. If time runs out, return the time since which all lines were examined."""
         query = self._query
         end = query.end if query.before is None else min(query.end, query.before[0])
-        written_until = shift(end, REQUEST_DELAY_S if query.filter.type in ("request", "any") else RESPONSE_DELAY_S)
+        needs_requests = query.filter.type in ("request", "any") or self._unanswered is not None
+        written_until = shift(end, REQUEST_DELAY_S if needs_requests else RESPONSE_DELAY_S)
         unread_until: dict[Iterator[tuple[bytes, int, int]], str] = {
             log.read_backward(written_until): written_until for log in logs
         }
         while unread_until:
             chunks, until = max(unread_until.items(), key=lambda item: item[1])
+            self._collect_unanswered(until)
             if until < self._collector.oldest_needed:
                 break
             if monotonic() > self._job.deadline:
@@ -148,28 +153,45 @@ class _Scan:
             if written := last_write_time(*chunk):
                 with contextlib.suppress(ValueError):  # a damaged line
                     unread_until[chunks] = shift(written, _DISORDER_S)
+        self._collect_unanswered(query.start)
         return ""
+
+    def _collect_unanswered(self, since: str) -> None:
+        for text in self._unanswered.take(since) if self._unanswered is not None else ():
+            self._collect(text, default_error=OUTCOME_UNKNOWN)
 
     def _search_chunk(self, data: bytes, begin: int, end: int) -> None:
         """Parse the lines that contain the needle, last first, and collect those that match."""
         if self._chunks % _NEEDLE_CHOICE_CHUNKS == 0:
             self._needle = min(self._matcher.needles, key=lambda needle: (data.count(needle), -len(needle)))
         self._chunks += 1
-        needle, query, matches, add = self._needle, self._query, self._matcher.matches, self._collector.add
-        skip_requests = query.filter.type in ("response", "event")
+        needle, unanswered = self._needle, self._unanswered
+        skip_requests, until = self._query.filter.type in ("response", "event"), self._query.end.encode()
         while (found := data.rfind(needle, begin, end)) >= 0:
             end = data.rfind(b"\n", begin, found) + 1 or begin  # the start of this line
-            if skip_requests and data.startswith(b'"type":"request"', end + _TYPE_OFFSET):
+            stop = data.find(b"\n", found)
+            text = data[end:stop]
+            if skip_requests and text.startswith(b'"type":"request"', _TYPE_OFFSET):
+                if unanswered is not None and text[TIME] < until:
+                    unanswered.add_request(text, data, stop)
                 continue
-            text = data[end : data.find(b"\n", found)]
-            try:
-                line = parse_line(text)
-                if not (query.start <= line.time < query.end and matches(line)):
+            if unanswered is not None and text.startswith(b'"type":"response"', _TYPE_OFFSET):
+                unanswered.add_response(text)
+                if text[TIME] >= until:
                     continue
-                if query.before is None or (line.time, line.id) < query.before:
-                    add(line, text)
-            except MALFORMED:
-                self._damaged += 1
+            self._collect(text)
+
+    def _collect(self, text: bytes, default_error: str = "") -> None:
+        query = self._query
+        try:
+            line = parse_line(text)
+            if default_error and not line.error:
+                line = msgspec.structs.replace(line, error=default_error)
+            in_page = query.before is None or (line.time, line.id) < query.before
+            if in_page and query.start <= line.time < query.end and self._matcher.matches(line):
+                self._collector.add(line, text)
+        except MALFORMED:
+            self._damaged += 1
 
 
 def scan(job: ScanJob) -> Result:

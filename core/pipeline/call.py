@@ -174,6 +174,7 @@ class Call:
         "now",
         "open",
         "own_id",
+        "proposed",
         "refused",
         "request",
         "reservation",
@@ -192,6 +193,8 @@ class Call:
         self.unauthenticated = False
         self.open = False
         self.own_id = False
+        self.proposed = False
+        """Whether any batch of this request was proposed, so that it may take effect."""
         self.lease_name = ""
         """The random name of the lease that the last evaluation registered."""
         self.without_primary = False

@@ -263,7 +263,7 @@ class Committer:
 
     async def _propose(self, call: Call, batch: Batch, settled_at: int | None = None) -> Outcome:
         timeout_s = call.deadline.remaining_s()
-        call.deadline.sent = True
+        call.proposed = call.deadline.sent = True
         try:
             if self._main is None:
                 outcome = await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)

@@ -18,6 +18,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.core.audit.trail import CANCELLED
 from holdfast.core.mounts.router import DeclaredAction, MatchedPath, parse_parameters
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
@@ -25,6 +26,7 @@ from holdfast.core.pipeline.call import Call, Forwarder
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
+from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
 from holdfast.core.plugin.contract import Action, ActionContext, Guard
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
@@ -104,6 +106,7 @@ class ActionRunner:
         accept: Callable[[Request], Call],
         write: Callable[[Call], Awaitable[Response]],
         audited: Audited,
+        shield: Shield,
         gate: Callable[[], Barrier],
     ) -> None:
         self._node_id = node_id
@@ -114,6 +117,7 @@ class ActionRunner:
         self._accept = accept
         self._write = write
         self._audited = audited
+        self._shield = shield
         self._gate = gate
         self._unauthenticated: deque[tuple[float, str]] = deque()
         self._begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = {}
@@ -232,7 +236,8 @@ class ActionRunner:
     async def _execute(
         self, request: Request, declared: DeclaredAction, waited: PendingRequest | None = None
     ) -> Response:
-        action, audited, response = declared.action, request, None
+        action, audited = declared.action, request
+        response: Response | None = None
         if action.guard is Guard.NOTHING:
             return await self._run(request, declared, NOBODY)
         decide = self._decision(declared, waited=waited)
@@ -243,17 +248,25 @@ class ActionRunner:
             known = {name: value for name, value in request.data.items() if name not in secret_names}
             audited = msgspec.structs.replace(request, data=known)  # never audit key shares, even as hashes
         if action.guard is Guard.RECOVERY:
-            return await self._recover(request, audited, declared)
-        try:
+            return await self._shield.run(partial(self._recover, request, audited, declared), lambda: True)
+        is_running = False
+
+        async def run_audited() -> Response:
+            nonlocal is_running, response
             async with self._audit_outcome(audited, decide) as caller:
+                is_running = True
                 response = await self._run(request, declared, caller)
+            return response
+
+        try:
+            return await self._shield.run(run_audited, lambda: is_running and request.operation.writes)
         except ApprovalRequired as waits:
             return waits.answer
         except OutcomeUnknown:
             if response is None or not action.must_arrive(response):
                 raise
             _log.error("answer_given_without_an_audited_outcome", request_id=request.id)
-        return response
+            return response
 
     async def _recover(self, request: Request, audited: Request, declared: DeclaredAction) -> Response:
         """Run an action whether or not an audit device works. Those that do record `audited`."""
@@ -311,6 +324,10 @@ class ActionRunner:
         caller = await decide(call)
         try:
             yield caller
+        except asyncio.CancelledError:
+            if not request.operation.writes:  # the outcome of a write that still runs elsewhere is unknown
+                call.trail.close(CANCELLED)
+            raise
         except HoldfastError as error:
             try:
                 await call.trail.outcome(error=error)

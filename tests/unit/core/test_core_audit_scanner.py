@@ -34,6 +34,7 @@ def write_log(file: Path, seed: int, *, rotations: int, suffix: str = ".{:08d}")
     for second in range(REQUESTS):
         time = shift(START, second + draw.random())
         request: dict[str, Any] = {"operation": "read", "path": f"secret/{draw.randrange(5)}"}
+        request["request_id"] = f"{seed}-{second}"
         request["data"] = {"padding": "x" * draw.choice([0] * 50 + [40_000])}
         entries = (
             AuditEntry(type="request", time=max(START, shift(time, -draw.choice([0, 0, 0, 60]))), **request),
@@ -107,9 +108,10 @@ def test_a_short_period_or_a_first_page_reads_a_small_part_of_the_log(
     assert scan(log, Filter(), interval_s=60).total == 3 * REQUESTS
     everything = sum(sizes)
     for query in ({"first_s": 200, "last_s": 210, "interval_s": 60}, {"limit": 10}):
-        sizes.clear()
-        scan(log, Filter(), **query)
-        assert sum(sizes) < everything / 3
+        for outcome, share in (("success", 1 / 3), ("", 1 / 2)):  # a missing response may follow the period
+            sizes.clear()
+            scan(log, Filter(outcome=outcome), **query)
+            assert sum(sizes) < everything * share
 
 
 def test_when_time_runs_out_everything_after_the_reported_time_was_found(

@@ -4,9 +4,9 @@ import { encodeCsv } from "../../lib/csv";
 import type { JsonObject } from "../../lib/json";
 import { type Coverage, hasGaps } from "./Coverage";
 
-export const OUTCOMES = ["success", "denied", "error"] as const;
+export const OUTCOMES = ["success", "denied", "error", "unknown"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
-export const OUTCOME_TONES = { success: "success", denied: "warning", error: "danger" } as const;
+export const OUTCOME_TONES = { success: "success", denied: "warning", error: "danger", unknown: "info" } as const;
 
 export interface Entry {
   id: string;

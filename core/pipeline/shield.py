@@ -1,0 +1,56 @@
+"""Lets a write outlive its caller, so that a client cannot keep its outcome out of the audit log by disconnecting."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import structlog
+
+from holdfast.proto.errors import Fatal, HoldfastError
+
+T = TypeVar("T")
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+class Shield:
+    """Runs work in its own task. on_fatal: receives a fatal error of work whose caller has gone."""
+
+    def __init__(self, on_fatal: Callable[[Fatal], None]) -> None:
+        self._on_fatal = on_fatal
+        self._detached: set[asyncio.Task[None]] = set()
+
+    async def run(self, work: Callable[[], Awaitable[T]], may_take_effect: Callable[[], bool]) -> T:
+        """Return the result of `work`. Cancelling the caller cancels it only while it cannot have taken effect."""
+        loop = asyncio.get_running_loop()
+        result: asyncio.Future[T] = loop.create_future()  # cheaper than the callbacks of asyncio.shield
+        task = loop.create_task(self._complete(work, result))
+        try:
+            return await result
+        except asyncio.CancelledError:
+            if not may_take_effect():
+                task.cancel()
+            self._detached.add(task)
+            task.add_done_callback(self._detached.discard)
+            raise
+        finally:
+            del result  # an error's traceback refers to this frame, and a cycle would keep its secrets in memory
+
+    async def _complete(self, work: Callable[[], Awaitable[T]], result: asyncio.Future[T]) -> None:
+        try:
+            value = await work()
+            if not result.done():
+                result.set_result(value)
+        except Exception as error:
+            if not result.done():
+                result.set_exception(error)
+            elif isinstance(error, Fatal):
+                self._on_fatal(error)
+            elif not isinstance(error, HoldfastError):
+                log.exception("unexpected exception in a write whose client has gone")
+        finally:
+            if not result.done():  # the work itself was cancelled
+                result.cancel()
+            del result
