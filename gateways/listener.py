@@ -10,7 +10,7 @@ from holdfast.core.http_settings import DEFAULT_SETTINGS, HttpSettings
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.azure.requests import is_azure_path
-from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S
+from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, VAULT_MODE
 from holdfast.gateways.common.limits import STALL_S
 from holdfast.gateways.http import tls
 from holdfast.gateways.http.exchange import send_error
@@ -32,6 +32,7 @@ class Gateways:
     grpc: for the gRPC content type. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
         requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, if it is enabled.
     get_settings: returns the cluster's settings for CORS and audited headers.
+    is_vault_mode: returns whether the cluster is in Vault mode.
     """
 
     def __init__(
@@ -43,7 +44,9 @@ class Gateways:
         aws: App,
         ui: App | None = None,
         get_settings: Callable[[], Awaitable[HttpSettings]] | None = None,
+        is_vault_mode: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
+        self._is_vault_mode = is_vault_mode
         self._get_settings = get_settings
         self._grpc = grpc
         self._vault = vault
@@ -65,6 +68,8 @@ class Gateways:
                 )
             )
         if scope["path"].startswith("/v1/"):
+            if self._is_vault_mode is not None and await self._is_vault_mode():
+                VAULT_MODE.set(True)
             if settings.allowed_origins:
                 await serve_with_cors(self._vault, settings, scope, receive, send)
             else:

@@ -319,6 +319,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     max_lease_ttl: str | int | float = "768h"  # the default for mounts; the leader's value applies
     default_lease_ttl: str | int | float = 0  # 0: the maximum
     insecure_settings: Literal["warn", "forbid"] = "warn"  # see common/insecure.py
+    vault_mode: bool = False  # for a new cluster; see core/vault_mode/
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
     hsm: HsmSettings | None = None  # the HSM for non-exportable keys; see cluster/hsm/

@@ -94,6 +94,7 @@ class DevOptions:
     root_token_id: str = field(default="", repr=False)
     store_token: bool = False
     kv_v1: bool = False
+    vault_mode: bool = False
     tls_only: bool = False
     cert_dir: Path | None = None
     extra_hosts: Sequence[str] = ()
@@ -159,6 +160,7 @@ def _config(folder: Path, options: DevOptions) -> NodeConfig:
     return NodeConfig(
         node_id=NODE_ID,
         cluster_name="dev",
+        vault_mode=options.vault_mode,
         data_dir=str(folder / "data"),
         api=ApiConfig(
             bind=format_address(Address(bind.host, port)), advertise=api, tls=tls, tls_optional=not options.tls_only

@@ -40,6 +40,7 @@ from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.request import Request, Response
+from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
@@ -497,6 +498,8 @@ class Node:
 
     async def _bootstrap(self, txn: Transaction) -> str:
         self._joining.bootstrap(txn)
+        if self._config.vault_mode:
+            store_vault_mode(txn, enabled=True)
         return await self._core.bootstrap(txn)
 
     def _state(self) -> NodeState:
@@ -562,6 +565,7 @@ class Node:
         )
         gateways = Gateways(
             get_settings=self._core.inspector.get_http_settings,
+            is_vault_mode=self._core.inspector.is_vault_mode,
             grpc=GrpcGateway(self._interceptor, methods),
             vault=VaultGateway(self._interceptor, self._handle, snapshots, self._remote_leader_address),
             azure=AzureGateway(self._interceptor, self._handle, self._config.azure),

@@ -30,6 +30,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
 from holdfast.core.tokens.store import entry_at
+from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
@@ -85,6 +86,8 @@ class ImportEngine:
                 )
             dropping = (await mount_table(txn, ROOT)).dropping
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable({}, dropping).encode())  # removes the unused secret/
+            if await txn.feature_level() >= FeatureLevel.V0_4:
+                store_vault_mode(txn, enabled=True)
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)
         if state.phase is not Phase.IMPORTING:

@@ -276,7 +276,7 @@ class MountsEngine:
                 )
         if len(table.mounts) >= MOUNTS_MAX:
             raise FailedPrecondition(f"the limit of {MOUNTS_MAX} mounts is reached: disable one first")
-        uses_vault_names = kind is Kind.SECRET and (ctx.vault_api or ctx.data["type"] == "generic")
+        uses_vault_names = kind is Kind.SECRET and (_is_from_vault(ctx) or ctx.data["type"] == "generic")
         data = translate_kv_alias(ctx.data) if uses_vault_names else ctx.data
         written_type = data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
         available = self._plugins[kind]
@@ -298,6 +298,7 @@ class MountsEngine:
         mount = msgspec.structs.replace(
             mount,
             config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s),
+            implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
             alias="" if written_type == type_ else written_type,
             **{name: bool(ctx.data[name]) for name in _FLAGS},
         )
@@ -327,6 +328,7 @@ class MountsEngine:
             changes |= {name: ctx.data[name] for name in _FLAGS if ctx.data[name] is not None}
         if ctx.data["options"] is not None:
             changes["options"] = {**mount.options, **self._options(ctx, mount.kind, mount.type, ctx.data["options"])}
+            changes["implied_version"] = mount.implied_version and "version" not in ctx.data["options"]
             if ctx.vault_api:  # an empty value removes an option
                 changes["options"] = {name: value for name, value in changes["options"].items() if value}
             check_change = getattr(self._plugins[mount.kind].get(mount.type), "check_change", None)
@@ -338,7 +340,7 @@ class MountsEngine:
         """Validate options. Vault stores any option, and of its built-in plug-ins only `kv` reads one: `version`."""
         check = getattr(self._plugins[kind].get(type_), "check_options", None)
         effective = options
-        if (ctx.vault_api or "uuid" in ctx.data) and (check is None or type_ == "kv"):  # only an import has a UUID
+        if _is_from_vault(ctx) and (check is None or type_ == "kv"):
             effective = {name: value for name, value in options.items() if name == "version"}
         if check is not None:
             check(effective)
@@ -355,7 +357,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.vault_api:  # gRPC clients take every entry except sys/ for a mount that they can manage
         del built_in["cubbyhole/"], built_in["identity/"]
     mounts = {
-        path.removeprefix(_BASE[kind]): describe_mount(mount, vault_api=ctx.vault_api)
+        path.removeprefix(_BASE[kind]): describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode)
         async for path, mount in paced({**(await mount_table_in(view)).mounts, **built_in}.items())
         if mount.kind is kind
     }
@@ -369,9 +371,9 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if settings:
         config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s, ctx.default_ttl_s)
         config = _with_token_type(config, mount) if ctx.vault_api else config
-        options = vault_options(mount) if ctx.vault_api else mount.options
+        options = vault_options(mount, vault_mode=ctx.vault_mode) if ctx.vault_api else mount.options
         return Response(data={"description": mount.description, "options": options or None, **config})
-    return Response(data=describe_mount(mount, vault_api=ctx.vault_api))
+    return Response(data=describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode))
 
 
 async def _is_replaceable(view: StorageView, mount: Mount | None) -> bool:
@@ -432,6 +434,11 @@ async def _move_status(ctx: HandlerContext, view: StorageView) -> Response:
             moved = {"source_mount": "", "target_mount": path, "status": "success"}
             return Response(data={"migration_id": migration_id, "migration_info": moved})
     raise NotFound("no such migration ID, or the mount has since been disabled")
+
+
+def _is_from_vault(ctx: HandlerContext) -> bool:
+    """Return whether the parameters have Vault's meanings: on its API, and in an import, which alone has a UUID."""
+    return ctx.vault_api or "uuid" in ctx.data
 
 
 def _parse_target(ctx: HandlerContext) -> tuple[str, bool]:
@@ -501,7 +508,7 @@ def _store_table(
     view.put(MOUNTS_NAME, MountTable(mounts, table.dropping if dropping is None else dropping).encode())
 
 
-def describe_mount(mount: Mount, *, vault_api: bool) -> dict[str, Any]:
+def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -> dict[str, Any]:
     """Return a mount's entry in `sys/mounts` or `sys/auth`. vault_api: add the fields for Vault's clients."""
     entry: dict[str, Any] = {
         "type": mount.type,
@@ -519,7 +526,8 @@ def describe_mount(mount: Mount, *, vault_api: bool) -> dict[str, Any]:
     if mount.alias:
         entry |= {"type": mount.alias, "engine": mount.type}
     config = _with_token_type(entry["config"], mount)
-    return {**entry, **flags, **_PLUGIN_FIELDS, "options": vault_options(mount), "config": config}
+    options = vault_options(mount, vault_mode=vault_mode)
+    return {**entry, **flags, **_PLUGIN_FIELDS, "options": options, "config": config}
 
 
 def _with_token_type(config: dict[str, Any], mount: Mount) -> dict[str, Any]:

@@ -245,7 +245,7 @@ async def _table_entries(view: StorageView, scope: Scope) -> Mapping[str, Mount]
 def _to_response(ctx: HandlerContext, mount: MountedEngine, entry: Mount | None) -> dict[str, Any]:
     """Describe a mount. Its accessor and settings are included for Vault's clients."""
     if entry is not None and ctx.vault_api:
-        described = describe_mount(entry, vault_api=True)
+        described = describe_mount(entry, vault_api=True, vault_mode=ctx.vault_mode)
         effective = effective_settings(entry.config, ctx.longest_ttl_s, ctx.default_ttl_s)
         described["config"] |= {name: effective[name] for name in ("default_lease_ttl", "max_lease_ttl")}
         return described

@@ -15,6 +15,7 @@ from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.cubbyhole import CubbyholeEngine, cubbyhole_prefix
 from holdfast.core.tokens.engine import TokenEngine
+from holdfast.core.vault_mode.engine import vault_mode_mount
 
 
 class ToolsEngine:
@@ -41,4 +42,5 @@ def system_mounts(
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),
         *http_settings_mounts(),
+        vault_mode_mount(),
     ]

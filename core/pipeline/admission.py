@@ -42,6 +42,7 @@ from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
@@ -159,6 +160,7 @@ class Admission:
         it.
         """
         await call.trail.prepare(txn)
+        call.vault_mode = await is_vault_mode(txn)
         namespaces = await stored_namespaces(txn)
         call.namespace_path = call.trail.namespace_path = namespaces.locate(call.request.namespace, call.request.path)
         call.found = found = await self._find(txn, call)
@@ -451,7 +453,7 @@ class Admission:
         token, route = cached.admitted.known, cached.admitted.route
         call.namespace_path, call.open = cached.namespace_path, route.path_spec.unauthenticated
         call.trail.resume(cached.audit_context)
-        call.mount_type = route.mount_type
+        call.mount_type, call.vault_mode = route.mount_type, cached.admitted.context.vault_mode
         data, call.ignored = None if request.data else cached.defaults, ()
         if data is None:
             data, call.ignored = parse_parameters(

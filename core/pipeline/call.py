@@ -182,6 +182,7 @@ class Call:
         "trail",
         "unauthenticated",
         "use_claim",
+        "vault_mode",
         "without_primary",
     )
 
@@ -205,6 +206,8 @@ class Call:
         """Whether a delegating handler has authorized a request to a replicated mount."""
         self.use_claim = b""
         """The marker with which this request reserved one use of its limited-use token; empty if it reserved none."""
+        self.vault_mode = False
+        """Whether the cluster is in Vault mode, from the latest evaluation."""
         self.noted = False
         self.guarded = False
         self.importing = False

@@ -80,6 +80,7 @@ class Contexts:
             as_stored=call.request.as_stored,
             sorted_lists=call.request.lenient,
             vault_api=call.request.lenient,
+            vault_mode=call.vault_mode,
             certificates=_select_certificates(call.request, route),
             compute=self.compute(call, route),
             auth_mounts=auth_mounts,

@@ -11,6 +11,7 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.request import Operation, Request
+from holdfast.core.vault_mode.state import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
 
 
@@ -42,6 +43,13 @@ class Inspector:
             return await self._committer.read_parsed(SETTINGS_PATH, decode_settings)
         except HoldfastError:
             return DEFAULT_SETTINGS
+
+    async def is_vault_mode(self) -> bool:
+        """Return whether the cluster is in Vault mode; False while the node is sealed."""
+        try:
+            return await self._committer.read_parsed(SETTING_PATH, decode_vault_mode)
+        except HoldfastError:
+            return False
 
     async def route(self, request: Request) -> str:
         """Return a request's path in a form that may be logged, such as `kv:data/{path...}`; empty if unknown. It

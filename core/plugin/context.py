@@ -237,6 +237,13 @@ class HandlerContext(msgspec.Struct, frozen=True):
     default_ttl_s: int = 0
     api_url: str = ""
     delegate: Delegate | None = None
+    vault_mode: bool = False
+    """Whether the cluster is in Vault mode. Rights depend on this, and responses on `like_vault`."""
+
+    @property
+    def like_vault(self) -> bool:
+        """Whether the response must be Vault's where release 0.3.0 documented another one."""
+        return self.vault_mode and self.vault_api
 
     async def authorize(
         self,

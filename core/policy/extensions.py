@@ -115,6 +115,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("audit-search", {"update": [_READ_AUDIT]}),
         Extension("audit-verify", unmatched="it only checks lines that the caller already has"),
         Extension("cluster-ca", _MEMBERSHIP),
+        Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),
         Extension("control-group/pending", unmatched="it lists only the caller's own requests and approvals"),
         Extension("diagnostics", {"read": ["read /sys/mounts", "read /sys/auth", _READ_POLICIES]}),
         Extension("feature-level", unmatched=_NEW_FEATURE),

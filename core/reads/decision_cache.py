@@ -226,7 +226,7 @@ class DecisionCache:
             audit_context,
             route.data if not request.data else _defaults(request, route),
             same_for_siblings,
-            (route.view_prefix, route.mount_path, route.mount),
+            _mount_identity(admitted),
             route.mount_type,
         )
         path = _folder(request.path) if same_for_siblings else request.path
@@ -309,7 +309,7 @@ def put_response(request: Request, txn: Transaction, cached: CachedDecision, res
         return  # cache hits are served without yielding
     blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
     key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
-    mount = route.view_prefix, route.mount_path, route.mount
+    mount = _mount_identity(cached.admitted)
     txn.cache_put_result(_response_key(request), CachedResponse(blank, stored.name, key, mount, stored.ends), since)
 
 
@@ -354,6 +354,12 @@ def _folder(path: str) -> str:
 
 def _sibling(path: str, name: str) -> str:
     return _folder(path) + name
+
+
+def _mount_identity(admitted: Admitted) -> object:
+    """Return what a cached response depends on besides its records."""
+    route = admitted.route
+    return route.view_prefix, route.mount_path, route.mount, admitted.context.vault_mode
 
 
 def _response_key(request: Request) -> Hashable:

@@ -14,7 +14,16 @@ import msgspec
 from holdfast.common.json_codec import parse_object
 from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.request import Operation
-from holdfast.gateways.common.call import Call, consistency_of, mfa_of, request_id_of, timeout_of, token_of, wrap_ttl_of
+from holdfast.gateways.common.call import (
+    VAULT_MODE,
+    Call,
+    consistency_of,
+    mfa_of,
+    request_id_of,
+    timeout_of,
+    token_of,
+    wrap_ttl_of,
+)
 from holdfast.gateways.common.forms import TooManyFields, parse_form, unquote
 from holdfast.proto.errors import InvalidArgument, Unimplemented
 
@@ -135,8 +144,8 @@ def parse_request(
         parameters["recursive"] = True
     if path == _METRICS and accept.startswith(_OPEN_METRICS):
         parameters.setdefault("format", "prometheus")
-    if operation is Operation.UPDATE and _MOUNT.fullmatch(path):
-        parameters = translate_kv_alias(parameters)
+    if operation is Operation.UPDATE and _MOUNT.fullmatch(path) and not VAULT_MODE.get():
+        parameters = translate_kv_alias(parameters)  # a leader of 0.2.0 does not translate
     return VaultRequest(operation=operation, path=path, data=parameters, help=shows_help)
 
 

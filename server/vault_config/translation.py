@@ -99,6 +99,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "audit": read_audit(top),
         "telemetry": _read_telemetry(top),
         "insecure_settings": top.text("insecure_settings"),
+        "vault_mode": top.reader.converting if (vault_mode := top.flag("vault_mode")) is None else vault_mode,
     }
     ui = _read_ui(top)
     top.finish()

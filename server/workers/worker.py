@@ -135,6 +135,7 @@ class Worker:
         self._methods = {path: method for path, method in methods.items() if method.entry.stream_s is None}
         gateways = Gateways(
             get_settings=core.get_http_settings,
+            is_vault_mode=core.is_vault_mode,
             grpc=GrpcGateway(interceptor, self._methods),
             vault=VaultGateway(
                 interceptor, core.handle, cast("SnapshotStreams", None), lambda: self._hints.leader_address

@@ -80,6 +80,7 @@ class WorkerCore:
         )
         self.knows_token = self._core.inspector.knows_token
         self.get_http_settings = self._core.inspector.get_http_settings
+        self.is_vault_mode = self._core.inspector.is_vault_mode
         self._consensus.subscribe(self._applied)
         self._core.on_forget = proxy.forget
         link.handlers["forget"] = self._core.forget

@@ -2,7 +2,7 @@
 
 from support.checkout import ROOT
 
-from reference import commands, errors, http_paths, metrics, settings, vault_differences, vault_parameters
+from reference import commands, errors, http_paths, metrics, settings, vault_differences, vault_mode, vault_parameters
 from reference.markdown import NOTICE
 
 FOLDER = ROOT / "docs/reference"
@@ -10,7 +10,7 @@ FOLDER = ROOT / "docs/reference"
 
 def generated_pages() -> dict[str, str]:
     """Return what each page should contain, by its path below docs/reference/."""
-    sources = errors, settings, metrics, commands, http_paths, vault_differences, vault_parameters
+    sources = errors, settings, metrics, commands, http_paths, vault_differences, vault_mode, vault_parameters
     return {name: text for source in sources for name, text in source.pages().items()}
 
 

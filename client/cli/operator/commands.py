@@ -35,6 +35,7 @@ operator.add_later(
         "diagnose": "holdfast.client.cli.operator.diagnose:diagnose",
         "drill": "holdfast.client.cli.operator.drill:drill",
         "drill-state": "holdfast.client.cli.operator.drill_state:drill_state",
+        "vault-mode": "holdfast.client.cli.operator.vault_mode:vault_mode",
         "feature-level": "holdfast.client.cli.operator.feature_level:feature_level",
         "generate-root": "holdfast.client.cli.operator.keys:generate_root",
         "members": "holdfast.client.cli.operator.raft:list_peers",  # Vault's name

@@ -4,6 +4,7 @@ import json
 import os
 from pathlib import Path
 
+import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
@@ -252,7 +253,9 @@ def convert(tmp_path: Path, text: str) -> Result:
 
 def test_a_converted_file_means_the_same_as_its_source(tmp_path: Path) -> None:
     assert convert(tmp_path, with_listener('tls_min_version = "tls13"')).exit_code == 0
-    assert load(tmp_path / "node.yaml") == load(tmp_path / "vault.hcl")
+    source = load(tmp_path / "vault.hcl")
+    assert not source.vault_mode
+    assert load(tmp_path / "node.yaml") == msgspec.structs.replace(source, vault_mode=True)
 
 
 def test_converting_replaces_other_storage_explains_the_changes_and_replaces_no_file(tmp_path: Path) -> None:

@@ -85,9 +85,7 @@ def _to_parameters(scope: Scope, mount: Mount) -> dict[str, Any]:
     entry.copy_if_set("seal_wrap", "external_entropy_access")
     config = _to_tuning(scope, mount, entry.take("config", {}))
     options = dict(mount.options)
-    if mount.type == "kv":
-        options["version"] = "2" if options.get("version") == "2" else "1"
-    elif options.pop("version", None):  # Vault lets `tune` store it for every type
+    if mount.type != "kv" and options.pop("version", "") != "":  # Vault lets `tune` store it for every type
         scope.note("mount", mount.api_path, "the option version is not imported, because only kv has versions")
     return {**entry.finish(), "type": mount.written_type, "options": options, "config": config}
 

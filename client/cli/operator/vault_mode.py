@@ -1,0 +1,85 @@
+"""`holdfast operator vault-mode`: whether the cluster follows Vault where release 0.3.0 behaved differently."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+
+_PATH = "sys/config/vault-mode"
+
+_dry_run_option = click.option("--dry-run", is_flag=True, help="Only show what would change.")
+
+
+@click.group("vault-mode", cls=Group, context_settings=SETTINGS)
+def vault_mode() -> None:
+    """Show or change whether the cluster follows Vault exactly.
+
+    \b
+    Examples:
+      holdfast operator vault-mode status
+      holdfast operator vault-mode enable -dry-run
+    """
+
+
+@vault_mode.command(cls=Command, context_settings=SETTINGS)
+@pass_app
+def status(app: App) -> None:
+    """Show whether Vault mode is on.
+
+    \b
+    Example:
+      holdfast operator vault-mode status
+    """
+    data = app.read(_PATH)
+    app.show(data, lambda: _describe_state(data))
+
+
+@vault_mode.command(cls=Command, context_settings=SETTINGS)
+@_dry_run_option
+@yes_option
+@pass_app
+def enable(app: App, /, **flags: bool) -> None:
+    """Preview Vault mode and turn it on. Needs a root token.
+
+    \b
+    Example:
+      holdfast operator vault-mode enable
+    """
+    _change(app, enabled=True, **flags)
+
+
+@vault_mode.command(cls=Command, context_settings=SETTINGS)
+@_dry_run_option
+@yes_option
+@pass_app
+def disable(app: App, /, **flags: bool) -> None:
+    """Preview the effect and turn Vault mode off. Needs a root token.
+
+    \b
+    Example:
+      holdfast operator vault-mode disable
+    """
+    _change(app, enabled=False, **flags)
+
+
+def _change(app: App, *, enabled: bool, dry_run: bool, yes: bool) -> None:
+    with app.client() as client:
+        data = client.logical.write(_PATH, {"enabled": enabled, "dry_run": True}).data or {}
+        if data["changes"]:
+            app.print_message(_describe_changes(data))
+        if data["changes"] and not dry_run:
+            app.confirm(f"Turn Vault mode {'on' if enabled else 'off'}?", yes=yes)
+            data = client.logical.write(_PATH, {"enabled": enabled}).data or {}
+    app.show(data, lambda: _describe_state(data))
+
+
+def _describe_changes(data: Mapping[str, Any]) -> str:
+    return "".join(map("{subject}\n  before: {before}\n  after:  {after}\n".format_map, data["changes"]))
+
+
+def _describe_state(data: Mapping[str, Any]) -> str:
+    return f"Vault mode is {'on' if data['enabled'] else 'off'}."
