@@ -5,7 +5,8 @@ from support.differential.known import FOLDER, GENERAL, KnownDifference, load_kn
 from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
-The tests in `tests/integration/differential` send the same requests to Holdfast and to Vault 1.21, and compare the
+The tests in `tests/integration/differential` send the same requests to Holdfast in [Vault mode](vault-mode.md) and to
+Vault 1.21, and compare the
 statuses and whole responses. These tables are the only differences that the tests accept, and a row that no longer
 differs fails them. The tests also allow fields that Holdfast adds, other warnings, another order in lists, and other
 wording after the phrase that clients match in an error.

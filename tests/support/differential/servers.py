@@ -9,8 +9,10 @@ import requests
 from support.differential.known import GENERAL, find_problems, load_known
 from support.differential.session import Server, Session
 from support.fork_server import patient
-from support.running import running_cluster
+from support.running import configure, running_cluster
 from support.vault_server import TOKEN, vault_server
+
+from holdfast.client.local import LocalCluster
 
 _LISTED_RECORDS = (
     "sys/quotas/rate-limit",
@@ -26,7 +28,7 @@ _BUILT_IN = {"sys/", "cubbyhole/", "identity/", "secret/", "token/", "default", 
 
 @dataclass(frozen=True)
 class Servers:
-    """Holdfast, Vault, and a second Vault as the control. All areas share them."""
+    """Holdfast in Vault mode, Vault, and a second Vault as the control. All areas share them."""
 
     all: Sequence[Server]
 
@@ -53,11 +55,16 @@ def start_servers() -> Iterator[Servers]:
     """Start the three servers on loopback."""
     with contextlib.ExitStack() as stack:
         vaults = [stack.enter_context(vault_server()) for _ in range(2)]
-        holdfast = stack.enter_context(running_cluster(1, lambda cluster: patient(cluster.nodes)))
+        holdfast = stack.enter_context(running_cluster(1, _prepare))
         http = stack.enter_context(requests.Session())
         http.trust_env, http.verify = False, str(holdfast.cluster.ca_file)
         ours = Server(f"https://{holdfast.cluster.nodes[0].api_address}", holdfast.token, http)
         yield Servers([ours, *(Server(vault.address, TOKEN, http) for vault in vaults)])
+
+
+def _prepare(cluster: LocalCluster) -> None:
+    patient(cluster.nodes)
+    configure(cluster.nodes[0], vault_mode=True)
 
 
 def _reset(server: Server) -> None:
