@@ -3,11 +3,14 @@
 import base64
 import contextlib
 import http.client
+import itertools
 import json
 import re
+import runpy
 import socket
 import ssl
 import subprocess
+import sys
 import urllib.error
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,7 +19,7 @@ from typing import Any
 import pyrage
 import pytest
 import yaml
-from support.kube_server import ADMIN, KubeServer, kube_server
+from support.kube_server import KubeServer, kube_server
 from support.pods import Pod, StatefulSet, private_network, selects
 from support.prerequisites import ROOT, require
 from support.running import eventually
@@ -56,8 +59,8 @@ EVERY_OPTION = {
 CUSTOM_RESOURCES = ("Certificate", "ServiceMonitor")
 
 
-def helm(*arguments: object, values: dict[str, Any]) -> str:
-    command = [require("helm"), *map(str, arguments), "test", str(CHART), f"--namespace={NAMESPACE}", "--values=-"]
+def helm(*arguments: object, values: dict[str, Any], namespace: str = NAMESPACE) -> str:
+    command = [require("helm"), *map(str, arguments), "test", str(CHART), f"--namespace={namespace}", "--values=-"]
     done = subprocess.run(command, input=json.dumps(REQUIRED | values), capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
@@ -96,12 +99,13 @@ def test_the_chart_has_the_version_of_the_product() -> None:
 def test_the_options_reach_node_yaml_and_the_custom_resources(monkeypatch: pytest.MonkeyPatch) -> None:
     manifests = render(EVERY_OPTION)
     by_kind = {manifest["kind"]: manifest for manifest in manifests}
-    assert "Secret" not in by_kind
+    assert not {"Secret", "Job"} & by_kind.keys()
     monkeypatch.setenv("HOLDFAST_NODE_ID", "vault-0")
     monkeypatch.setenv("HOLDFAST_API_ADVERTISE", "vault-0:8200")
     monkeypatch.setenv("HOLDFAST_CLUSTER_ADVERTISE", "vault-0:8201")
     config = parse(by_kind["ConfigMap"]["data"]["node.yaml"], Path("node.yaml"))
     assert (config.api.bind, config.api.tls_disable, config.ui) == ("[::]:8200", True, False)
+    assert {f"vault-{n}.vault-internal.secrets.svc.cluster.local:8201" for n in range(3)} < {*config.cluster.retry_join}
     assert config.api.x_forwarded_for_authorized_addrs == ("10.0.0.0/8",)
     assert config.seal.provider_keys == {"awskms": EVERY_OPTION["autoUnseal"]["key"]}
 
@@ -128,7 +132,8 @@ def test_the_manifests_pass_strict_validation_and_the_restricted_standard(api: K
     claim = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": stateful_set["metadata"]}
     pod["spec"] = spec | {"volumes": [*spec["volumes"], claim]}
-    for manifest in [*manifests, pod]:
+    jobs = [pod | {"spec": one["spec"]["template"]["spec"]} for one in manifests if one["kind"] == "Job"]
+    for manifest in [*manifests, pod, *jobs]:
         if manifest["kind"] not in CUSTOM_RESOURCES:
             assert dry_run(api, manifest) == "", manifest["kind"]
     assert "unknown field" in dry_run(api, pod | {"spec": pod["spec"] | {"misspelt": True}})
@@ -144,15 +149,7 @@ class Release:
         self.token = ""
         self.values: dict[str, Any] = {}
         self.written: list[str] = []
-        self._kubeconfig = folder / "kubeconfig"
-        cluster = {"server": api.url, "certificate-authority-data": base64.b64encode(api.ca_pem.encode()).decode()}
-        kubeconfig = {
-            "current-context": "test",
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-            "clusters": [{"name": "test", "cluster": cluster}],
-            "users": [{"name": "test", "user": {"token": ADMIN}}],
-        }
-        self._kubeconfig.write_text(json.dumps(kubeconfig))
+        self._kubeconfig = api.write_kubeconfig(folder / "kubeconfig")
 
     def upgrade(self, **values: Any) -> str:
         """Install or upgrade the chart, start the missing pods, and return Helm's output."""
@@ -265,3 +262,120 @@ def test_install_upgrade_scale_and_lose_a_volume(api: KubeServer, tmp_path: Path
             stateful_set.kill(ordinal)
         eventually(lambda: not release.endpoints(), "pods without a quorum leave the Service", every_s=0.3)
         release.wait_until_all_pass("livenessProbe")
+
+
+def test_the_rollout_never_reduces_the_ready_or_voting_pods_by_more_than_one() -> None:
+    script = runpy.run_path(str(CHART / "files/rollout.py"))
+    health = script["Health"]
+    for states in itertools.product(itertools.product(health, (False, True)), repeat=3):
+        pods = [script["Pod"](str(ordinal), *state) for ordinal, state in enumerate(states)]
+        chosen = script["next_to_replace"](pods, all_available=True)
+        if chosen is None:
+            assert not any(pod.outdated and pod.health is health.DOWN for pod in pods), pods
+            assert not any(pod.outdated for pod in pods) or len({pod.health for pod in pods}) > 1, pods
+            continue
+        assert chosen.outdated
+        for level in (health.RUNNING, health.READY):
+            assert chosen.health < level or all(pod.health >= level for pod in pods), pods
+        assert (script["next_to_replace"](pods, all_available=False) is None) == (chosen.health is health.READY)
+
+
+class ControlledRelease:
+    """An installed chart under the real pod controllers. The test acts as the kubelet and the Job controller."""
+
+    def __init__(self, api: KubeServer, folder: Path, stack: contextlib.ExitStack) -> None:
+        self._api, self._folder, self._stack = api, folder, stack
+        self._kubeconfig = f"--kubeconfig={api.write_kubeconfig(folder / 'kubeconfig')}"
+        self._job: subprocess.Popen[bytes] | None = None
+        self._log = folder / "job.log"
+        api.ask("/api/v1/namespaces", {"metadata": {"name": "rollout"}})
+        flags = ["--controllers=statefulset,disruption", "--leader-elect=false", "--secure-port=0"]
+        self._spawn([require("kube-controller-manager"), self._kubeconfig, *flags], folder / "controllers.log", {})
+
+    def _spawn(self, command: list[str], log: Path, environment: dict[str, str]) -> subprocess.Popen[bytes]:
+        with log.open("wb") as output:
+            process = self._stack.enter_context(
+                subprocess.Popen(command, stdout=output, stderr=output, env=environment)
+            )
+        self._stack.callback(process.kill)
+        return process
+
+    def upgrade(self, tag: str) -> None:
+        """Install or upgrade the chart, and run its Job as its service account in place of the previous Job."""
+        if self._job is not None:
+            self._job.kill()
+        values = {"image": REQUIRED["image"] | {"tag": tag}, "minReadySeconds": 0}
+        helm("upgrade", "--install", self._kubeconfig, values=values, namespace="rollout")
+        (job,) = self._api.ask("/apis/batch/v1/namespaces/rollout/jobs")["items"]
+        spec = job["spec"]["template"]["spec"]
+        (container,) = spec["containers"]
+        assert container["image"].endswith(f":{tag}")
+        account = f"/api/v1/namespaces/rollout/serviceaccounts/{spec['serviceAccountName']}"
+        token = self._api.ask(f"{account}/token", {"spec": {}})["status"]["token"]
+        for name, content in {"token": token, "namespace": "rollout", "ca.crt": self._api.ca_pem}.items():
+            (self._folder / name).write_text(content)
+        host, port = self._api.url.removeprefix("https://").split(":")
+        command = [sys.executable, "-I", "-S", *container["command"][1:], *container["args"][:-1], str(self._folder)]
+        self._job = self._spawn(command, self._log, {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port})
+
+    def tags(self) -> list[str]:
+        pods = self._api.ask("/api/v1/namespaces/rollout/pods")["items"]
+        return [pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in pods]
+
+    def report(self, ordinal: int, state: str) -> None:
+        """Set a pod's status to `ready`, `sealed` or `down`."""
+        ready = {"type": "Ready", "status": str(state == "ready"), "lastTransitionTime": "2020-01-01T00:00:00Z"}
+        container = {"name": "holdfast", "started": state != "down", "ready": state == "ready"}
+        status = {"phase": "Running", "conditions": [ready], "containerStatuses": [container]}
+        self._api.read(f"/api/v1/namespaces/rollout/pods/{NAME}-{ordinal}/status", {"status": status}, method="PATCH")
+
+    def expect(self, tags: list[str], progress: str) -> None:
+        """Wait until the pods have these image tags, and the Job's last log line starts with `progress`."""
+
+        def reached() -> bool:
+            return self.tags() == tags and self._log.read_text().rstrip().rpartition("\n")[2].startswith(progress)
+
+        try:
+            eventually(reached, progress, 120, every_s=0.2)
+        except AssertionError as error:
+            raise AssertionError(f"the pods have {self.tags()}; the Job logged:\n{self._log.read_text()}") from error
+
+    def expect_completion(self, tag: str) -> None:
+        self.expect([tag] * 3, "all pods are updated and ready")
+        assert self._job is not None
+        assert self._job.wait(60) == 0
+
+
+@pytest.mark.slow
+def test_an_upgrade_stops_no_healthy_pod_while_another_is_down_or_sealed(api: KubeServer, tmp_path: Path) -> None:
+    with contextlib.ExitStack() as stack:
+        release = ControlledRelease(api, tmp_path, stack)
+        release.upgrade("a")
+        release.expect(["a", "a", "a"], "waiting for vault-0, vault-1, vault-2 to")
+        for ordinal in range(3):
+            release.report(ordinal, "ready")
+        release.expect_completion("a")
+
+        release.report(0, "down")
+        release.upgrade("broken")
+        release.expect(["broken", "a", "a"], "waiting for vault-0 to")
+        release.upgrade("a")
+        release.expect(["a", "a", "a"], "waiting for vault-0 to")
+
+        release.upgrade("b")
+        release.expect(["b", "a", "a"], "waiting for vault-0 to")
+        release.report(1, "sealed")
+        release.expect(["b", "a", "a"], "waiting for vault-0, vault-1 to")  # vault-1 still votes
+        release.report(1, "ready")
+        release.expect(["b", "a", "a"], "waiting for vault-0 to")
+        release.report(0, "ready")
+        release.expect(["b", "a", "b"], "waiting for vault-2 to")
+
+        release.report(0, "sealed")  # Kubernetes' rolling update would ignore this pod, and stop vault-1
+        release.expect(["b", "a", "b"], "waiting for vault-0, vault-2 to")
+        release.report(2, "ready")
+        release.expect(["b", "a", "b"], "waiting for vault-0 to")
+        release.report(0, "ready")
+        release.expect(["b", "b", "b"], "waiting for vault-1 to")
+        release.report(1, "ready")
+        release.expect_completion("b")

@@ -1,5 +1,6 @@
 """A real Kubernetes API server on loopback, with etcd below it and nothing else: it makes and reviews tokens."""
 
+import base64
 import json
 import ssl
 import subprocess
@@ -30,15 +31,28 @@ class KubeServer:
         """As its administrator, unless another's token is given."""
         return dict(json.loads(self.read(path, body, token)))
 
-    def read(self, path: str, body: dict[str, Any] | None = None, token: str = ADMIN) -> bytes:
-        """Like `ask`, but return the response body unparsed."""
-        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    def read(self, path: str, body: dict[str, Any] | None = None, token: str = ADMIN, method: str = "") -> bytes:
+        """Like `ask`, but return the response body unparsed. The method PATCH sends a merge patch."""
+        media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": media_type}
         request = urllib.request.Request(
-            f"{self.url}{path}", None if body is None else json.dumps(body).encode(), headers
+            f"{self.url}{path}", None if body is None else json.dumps(body).encode(), headers, method=method or None
         )
         trust = ssl.create_default_context(cadata=self.ca_pem)
         with urllib.request.urlopen(request, context=trust, timeout=30) as answer:
             return bytes(answer.read())
+
+    def write_kubeconfig(self, file: Path) -> Path:
+        """Write the administrator's kubeconfig, and return its path."""
+        cluster = {"server": self.url, "certificate-authority-data": base64.b64encode(self.ca_pem.encode()).decode()}
+        kubeconfig = {
+            "current-context": "test",
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "clusters": [{"name": "test", "cluster": cluster}],
+            "users": [{"name": "test", "user": {"token": ADMIN}}],
+        }
+        file.write_text(json.dumps(kubeconfig))
+        return file
 
     def token(self, account: str, audience: str = "") -> str:
         """One of a service account in the namespace default, which is made first."""

@@ -46,7 +46,7 @@ resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 2Gi}
 
-updateStrategy: RollingUpdate  # or OnDelete
+updateStrategy: RollingUpdate  # a Job replaces outdated pods; with OnDelete, you delete them yourself
 minReadySeconds: 15  # longer than autopilot's server_stabilization_time
 preStopSeconds: 5  # how long a terminating pod keeps serving, while Services stop routing to it
 

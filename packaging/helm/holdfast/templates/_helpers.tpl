@@ -29,6 +29,11 @@ labels:
 {{ include "holdfast.name" . }}-internal.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 
+{{- define "holdfast.image" -}}
+{{- $repository := required "image.repository is required: build packaging/Containerfile and push it to your registry" .Values.image.repository -}}
+{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end -}}
+
 {{- define "holdfast.tlsSecret" -}}
 {{- $suffix := ternary "-tls" "-issued-tls" (empty .Values.tls.issuerRef) -}}
 {{ .Values.tls.existingSecret | default (print (include "holdfast.name" .) $suffix) }}
@@ -42,7 +47,10 @@ labels:
 {{- concat $names (list (printf "*.%s" (include "holdfast.internalDomain" .))) .Values.tls.extraDnsNames | toJson -}}
 {{- end -}}
 
-{{/* node.yaml. It does not depend on the number of replicas, so scaling restarts no pod. */}}
+{{/*
+node.yaml. retry_join names every pod, because the headless Service omits a pod without an address, and that pod may
+have a cluster. Only new pods need the list, so the pods' checksum ignores it and scaling restarts no pod.
+*/}}
 {{- define "holdfast.defaultConfig" -}}
 cluster_name: {{ include "holdfast.name" . | quote }}
 data_dir: /var/lib/holdfast/data
@@ -61,7 +69,11 @@ api:
 cluster:
   bind: "{{ .Values.bindAddress }}:8201"
   secret_file: /etc/holdfast/cluster/secret
-  retry_join: ["{{ include "holdfast.internalDomain" . }}:8201"]
+  retry_join:
+    - "{{ include "holdfast.internalDomain" . }}:8201"
+    {{- range until (int .Values.replicas) }}
+    - "{{ include "holdfast.name" $ }}-{{ . }}.{{ include "holdfast.internalDomain" $ }}:8201"
+    {{- end }}
 metrics:
   bind: "{{ .Values.bindAddress }}:8202"
 {{- with .Values.autoUnseal }}

@@ -1,6 +1,6 @@
 {{- $name := include "holdfast.name" . -}}
 {{- $host := printf "$(HOLDFAST_NODE_ID).%s" (include "holdfast.internalDomain" .) -}}
-{{- $repository := required "image.repository is required: build packaging/Containerfile and push it to your registry" .Values.image.repository -}}
+{{- $withoutReplicas := dict "Values" (set (deepCopy .Values) "replicas" 0) "Release" .Release -}}
 {{- $running := "/healthz?standbycode=200&drsecondarycode=200&uninitcode=200&sealedcode=200&noleadercode=200" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -9,9 +9,10 @@ metadata:
 spec:
   serviceName: {{ $name }}-internal
   replicas: {{ .Values.replicas }}
-  # No pod is ready without a quorum, so pods must not wait for each other to start. Updates still go one at a time.
+  # No pod is ready without a quorum, so pods must not wait for each other to start.
   podManagementPolicy: Parallel
-  updateStrategy: {type: {{ .Values.updateStrategy }}}
+  # Kubernetes would stop a healthy pod while another is down, so the Job in rollout.yaml replaces the pods instead.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels:
@@ -24,7 +25,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        checksum/config: {{ include "holdfast.config" . | sha256sum | quote }}
+        checksum/config: {{ include "holdfast.config" $withoutReplicas | sha256sum | quote }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -62,7 +63,7 @@ spec:
               {{- include "holdfast.selector" . | nindent 14 }}
       containers:
         - name: holdfast
-          image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "holdfast.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [holdfastd, --config, /etc/holdfast/config/node.yaml]
           securityContext: {{ toJson .Values.securityContext }}
