@@ -1,7 +1,7 @@
 """Loads the node's TLS certificates at startup and reloads them on SIGHUP or when their files change.
 
-No connection is closed. New connections to the API, peer and metrics ports use the reloaded certificates. The files are
-validated as at startup; if validation fails, the current certificates remain in use.
+New connections to the API, peer and metrics ports use the reloaded certificates. The files are validated as at startup;
+if validation fails, the current certificates remain in use.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from cryptography import x509
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
@@ -55,23 +56,26 @@ class Certificates(Collector):
         try:
             now = self._runtime.now()
             preflight.check_certificates(self._config, file=Path("node.yaml"), now=now)
+            cluster_cas = ca_names(Path(self._config.cluster.tls.ca_file).read_bytes())
             for callback in self._followers:
                 callback()
-        except (ConfigError, HoldfastError, OSError) as error:
+        except (ConfigError, HoldfastError, OSError, ValueError) as error:
             log.error("certificates_not_reloaded", reason=str(error))
             return
         self._note()
-        log.info("certificates_reloaded", not_after={port: int(end) for port, end in self._expiry_s.items()})
+        not_after = {port: int(end) for port, end in self._expiry_s.items()}
+        log.info("certificates_reloaded", not_after=not_after, cluster_cas=cluster_cas)
 
     async def reload_if_changed(self) -> float:
-        """Reload if a certificate or key file changed since the last attempt. Return the time until the next check."""
+        """Reload if a TLS file changed since the last attempt. Return the time until the next check."""
         if self._file_versions() != self._versions:
             self.reload()
         return POLL_S
 
     def _file_versions(self) -> dict[str, tuple[int, int, int]]:
-        names = [self._config.cluster.tls.cert_file, self._config.cluster.tls.key_file]
-        names += [self._config.api.tls.cert_file, self._config.api.tls.key_file]
+        names = []
+        for tls in (self._config.cluster.tls, self._config.api.tls):
+            names += [tls.cert_file, tls.key_file, tls.ca_file]
         for listener in client_listeners(self._config).values():
             names += [listener.tls_cert_file, listener.tls_key_file]
         versions = {}

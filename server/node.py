@@ -267,6 +267,8 @@ class Node:
         """Set up access to the root key: joining, sealing and unsealing."""
         config, runtime = self._config, self._runtime
         self._joining = Joining(config, consensus=self._consensus, barrier=self._barrier, runtime=runtime)
+        self._certificates.on_reload(self._joining.reload_certificates)
+        self._certificates.on_reload(self._replication.reload_certificates)
         self._automatic_join = AutomaticJoin(
             config, raft=self._raft, network=self._network, admitted=self._joining.admitted, event=self._auditing.event
         )

@@ -34,6 +34,9 @@ from holdfast.proto.errors import InvalidArgument, Unavailable
 REMOTE_CONNECT_S = 5.0
 """The connect timeout for a node of another cluster, which may be far away."""
 
+DISTRUST_PAUSE_S = 1.0
+"""The pause between two peers when sessions are closed after the removal of a CA. A leader so keeps its quorum."""
+
 
 class _Lifecycle(enum.Enum):
     NEW = "new"
@@ -249,12 +252,27 @@ class PeerNetwork:
         self._log.info("peer_port_closed")
 
     def reload_certificates(self) -> None:
-        """Reload the TLS files for new sessions; open sessions are unaffected.
+        """Reload the TLS files for new sessions, and begin to close the sessions whose CA is no longer trusted.
 
         Raise FailedPrecondition, and keep the current certificates, if the files are unusable.
         """
         self._contexts = load_contexts(self._tls, self._node_id, self._authorities)
         self._log.info("peer_certificates_reloaded", not_after_s=self._contexts.not_after_s)
+        self._close_distrusted()
+
+    def _close_distrusted(self) -> None:
+        """Close one peer's sessions that a removed CA authenticated, and schedule the next peer."""
+        trusted = self._contexts.trust_anchors
+        distrusted = [
+            session
+            for session in self._sessions
+            if not session.ended and session.kind is not Kind.REMOTE and session.trust_anchor not in trusted
+        ]
+        for session in distrusted:
+            if session.peer == distrusted[0].peer:
+                session.abort("trust_changed")
+        if distrusted:
+            asyncio.get_running_loop().call_later(DISTRUST_PAUSE_S, self._close_distrusted)
 
     def stats(self) -> PeerStats:
         """Return the current counters."""

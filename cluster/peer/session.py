@@ -18,7 +18,7 @@ from typing import Any, Protocol, cast
 from holdfast.cluster.peer.frames import FrameDecoder, FrameTooLarge, encode, encode_header
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
-from holdfast.cluster.peer.tls import Kind, describe, identity, of_other_cluster
+from holdfast.cluster.peer.tls import Kind, describe, identity, of_other_cluster, trust_anchor
 
 
 class Outbox:
@@ -160,6 +160,8 @@ class Session(asyncio.Protocol):
         self.peer: str = expect[0] if expect else ""
         self.address = ""
         """The peer's address, without its port."""
+        self.trust_anchor = ""
+        """The fingerprint of the CA that authenticated the peer."""
         self.kind: Kind | None = expect[1] if expect else None
         self.established = False
         self.ended = False
@@ -248,6 +250,7 @@ class Session(asyncio.Protocol):
         tune(transport.get_extra_info("socket"), self._limits)
         self.address = transport.get_extra_info("peername")[0]
         self.peer, self.kind = identity(self._transport)
+        self.trust_anchor = trust_anchor(self._transport)
         if self.kind is Kind.REMOTE and self._expect is None:  # nodes of different clusters may have the same name
             self.peer += of_other_cluster(self._transport)
         if self.kind is None or not self.peer:

@@ -63,11 +63,14 @@ class Contexts:
     """The TLS contexts from one load of the files. `not_after_s` is the certificate's expiry, as Unix time.
 
     A client that sends REMOTE_NAME gets a context that trusts only the CAs of other clusters.
+
+    trust_anchors: the fingerprints of the CAs that authenticate members.
     """
 
     server: ssl.SSLContext
     clients: dict[Kind, ssl.SSLContext]
     not_after_s: float
+    trust_anchors: frozenset[str] = frozenset()
 
 
 def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts:
@@ -106,7 +109,8 @@ def load_contexts(tls: PeerTls, node_id: str, authorities: str = "") -> Contexts
     clients = {kind: _context(ssl.PROTOCOL_TLS_CLIENT, tls) for kind in members}
     for kind, context in clients.items():
         context.set_alpn_protocols([kind.value])
-    return Contexts(server, clients, own.not_valid_after_utc.timestamp())
+    anchors = fingerprints(certificates(tls.ca_file.read_bytes()))
+    return Contexts(server, clients, own.not_valid_after_utc.timestamp(), anchors)
 
 
 def remote_contexts(tls: PeerTls, authorities: str) -> Contexts:
@@ -167,12 +171,16 @@ def of_other_cluster(transport: asyncio.Transport) -> str:
     PEER and ANCHOR are the fingerprints of the caller's certificate and of its CA. They distinguish the caller from
     nodes with the same name in other clusters.
     """
+    certificate = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    return f"@{fingerprint(certificate)}@{trust_anchor(transport)}"
+
+
+def trust_anchor(transport: asyncio.Transport) -> str:
+    """Return the fingerprint of the CA that verified the peer's certificate."""
     session = transport.get_extra_info("ssl_object")
     if hasattr(session, "get_verified_chain"):  # from Python 3.13 on
-        anchor = session.get_verified_chain()[-1]
-    else:
-        anchor = session._sslobj.get_verified_chain()[-1].public_bytes(ENCODING_DER)  # noqa: SLF001
-    return f"@{fingerprint(session.getpeercert(binary_form=True))}@{fingerprint(anchor)}"
+        return fingerprint(session.get_verified_chain()[-1])
+    return fingerprint(session._sslobj.get_verified_chain()[-1].public_bytes(ENCODING_DER))  # noqa: SLF001
 
 
 def certificates(content: bytes) -> str:
@@ -192,6 +200,16 @@ def fingerprints(authorities: str) -> frozenset[str]:
     """Return the fingerprints of PEM certificates, in the form used to name the CA of a caller from another cluster."""
     parsed = x509.load_pem_x509_certificates(authorities.encode())
     return frozenset(fingerprint(certificate.public_bytes(Encoding.DER)) for certificate in parsed)
+
+
+def ca_names(authorities: bytes) -> list[str]:
+    """Return the common name and the start of the fingerprint of each PEM certificate, for display."""
+    names = []
+    for certificate in x509.load_pem_x509_certificates(authorities):
+        common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        name = str(common_names[0].value) if common_names else certificate.subject.rfc4514_string()
+        names.append(f"{name} ({fingerprint(certificate.public_bytes(Encoding.DER))[:8]})")
+    return names
 
 
 def describe(error: BaseException | None) -> tuple[str, str]:

@@ -167,6 +167,11 @@ class Replication:
             public_key=b"" if public_key is None else public_key.value,
         )
 
+    def set_authority(self, authority: str) -> None:
+        """Replace this cluster's CA certificates (PEM). Status reports carry them to the other clusters."""
+        self._authority = authority
+        self._trust(self.state_tracker.current)  # it may have failed while the node's files were being replaced
+
     @property
     def has_primary_data(self) -> bool:
         """False on a secondary that has not yet copied its primary's data since the latest promotion or change of

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -17,19 +18,19 @@ from holdfast.proto.v1 import join_pb2 as pb
 
 
 class JoinService:
-    """Serves joins. api_ca: the CA that signed the API port's certificate; None if it is not available."""
+    """Serves joins. api_ca: returns the CA that signed the API port's certificate, or None if it is not available."""
 
-    def __init__(self, handle: Handle, api_ca: x509.Certificate | None) -> None:
+    def __init__(self, handle: Handle, api_ca: Callable[[], x509.Certificate | None]) -> None:
         self._handle = handle
         self._api_ca = api_ca
 
     @rpc
     async def CaCertificate(self, message: pb.CaCertificateRequest, call: Call) -> pb.CaCertificateResponse:
-        if self._api_ca is None:
+        if (authority := self._api_ca()) is None:
             raise FailedPrecondition(
                 "a join token cannot be created: the CA certificate of this node's API port is not available"
             )
-        return pb.CaCertificateResponse(certificate=self._api_ca.public_bytes(Encoding.PEM))
+        return pb.CaCertificateResponse(certificate=authority.public_bytes(Encoding.PEM))
 
     @rpc
     async def Redeem(self, message: pb.RedeemRequest, call: Call) -> pb.RedeemResponse:

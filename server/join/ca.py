@@ -17,9 +17,9 @@ from holdfast.server.join.records import CA, StoredCa, decode, encode
 from holdfast.server.pki import Authority
 
 
-@dataclass(frozen=True)
+@dataclass
 class JoinEnvironment:
-    """The information about the local node that the join paths need.
+    """The information about the local node that the join paths need. The CAs change when they are reloaded.
 
     cluster_ca: the CAs that authenticate peers (PEM).
     api_ca: the CA in the API bundle that directly signed the API certificate, or None.
@@ -32,6 +32,21 @@ class JoinEnvironment:
     api_ca: x509.Certificate | None
     members: Callable[[], Sequence[Member]]
     api_uses_tls: bool = True
+
+    def trusts(self, authority: Authority) -> bool:
+        """Return whether the nodes accept the peer certificates that a CA signs."""
+        trusted = map(join_token.fingerprint, x509.load_pem_x509_certificates(self.cluster_ca))
+        return join_token.fingerprint(authority.certificate) in trusted
+
+    async def signing_authority(self, view: StorageView) -> Authority:
+        """Return the imported CA. Raises FailedPrecondition if there is none, or if it has been replaced."""
+        authority = await stored_authority(view)
+        if not self.trusts(authority):
+            raise FailedPrecondition(
+                "the imported CA is no longer in cluster.tls.ca_file, so a node with a certificate from it could not"
+                " join: import the current CA with holdfast operator pki import-ca"
+            )
+        return authority
 
 
 class CaPaths:
@@ -82,8 +97,7 @@ class CaPaths:
         authority = Authority.load(ca.certificate, ca.private_key, "as it was given")
         if not authority.is_ca:
             raise InvalidArgument("the certificate is not a CA certificate", field="certificate")
-        known = x509.load_pem_x509_certificates(self._environment.cluster_ca)
-        if join_token.fingerprint(authority.certificate) not in [join_token.fingerprint(trusted) for trusted in known]:
+        if not self._environment.trusts(authority):
             raise FailedPrecondition(
                 "this CA is not among those that the nodes trust (cluster.tls.ca_file): a node with a certificate from "
                 "it could not join"

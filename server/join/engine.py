@@ -16,7 +16,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, PermissionDenied
 from holdfast.server.config import parse_address
 from holdfast.server.join import join_token
-from holdfast.server.join.ca import CaPaths, JoinEnvironment, stored_authority
+from holdfast.server.join.ca import CaPaths, JoinEnvironment
 from holdfast.server.join.fields import (
     Hosts,
     address_of,
@@ -112,7 +112,7 @@ class _Tokens:
                 " node could not identify this cluster by a CA fingerprint: add the CA to that file, or join"
                 " the node manually"
             )
-        await stored_authority(view)  # raises if no CA key was imported
+        await self._environment.signing_authority(view)  # raises if the token could not be redeemed
         await self._purge_old_tokens(ctx, view)
         ttl_s = ctx.data["ttl"] or TTL_S_DEFAULT
         if ttl_s > TTL_S_MAX:
@@ -258,7 +258,7 @@ class _Join:
         record = await self._usable(ctx, view, name, node_id, hosts)
         await self._check_free(ctx, view, node_id, hosts)
         dns, ip = [host for host in hosts if not is_ip(host)], [host for host in hosts if is_ip(host)]
-        certificate = (await stored_authority(view)).sign_node(
+        certificate = (await self._environment.signing_authority(view)).sign_node(
             public_key, node_id, dns_names=dns, ip_addresses=ip, days=NODE_DAYS, now=ctx.now
         )
         used = StoredToken(

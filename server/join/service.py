@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+from cryptography import x509
+
 from holdfast.cluster.raft.consensus import Conflicted, Consensus, Member
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Conflict
@@ -23,7 +25,6 @@ ADMITTED_TIMEOUT_S = 10.0
 class Joining:
     """One node's join service.
 
-    api_ca: the CA that signed the API certificate, or None if it is not in the bundle.
     barrier: returns the unsealed barrier, or raises Sealed.
     """
 
@@ -38,17 +39,26 @@ class Joining:
         self._consensus = consensus
         self._runtime = runtime
         self._barrier = barrier
-        tls = config.api.tls
-        self.api_ca = join_token.issuer(Path(tls.cert_file).read_bytes(), Path(tls.ca_file).read_bytes())
-        self.mounts = join_mounts(
-            JoinEnvironment(
-                cluster_name=config.cluster_name,
-                cluster_ca=Path(config.cluster.tls.ca_file).read_bytes(),
-                api_ca=self.api_ca,
-                members=self._members,
-                api_uses_tls=not config.api.tls_disable,
-            )
+        self._config = config
+        self._environment = JoinEnvironment(
+            cluster_name=config.cluster_name,
+            cluster_ca=b"",
+            api_ca=None,
+            members=self._members,
+            api_uses_tls=not config.api.tls_disable,
         )
+        self.reload_certificates()
+        self.mounts = join_mounts(self._environment)
+
+    def reload_certificates(self) -> None:
+        """Read the CAs that joining nodes are given. Raises OSError."""
+        tls = self._config.api.tls
+        self._environment.api_ca = join_token.issuer(Path(tls.cert_file).read_bytes(), Path(tls.ca_file).read_bytes())
+        self._environment.cluster_ca = Path(self._config.cluster.tls.ca_file).read_bytes()
+
+    def api_ca(self) -> x509.Certificate | None:
+        """Return the CA that signed the API certificate, or None if it is not in the bundle."""
+        return self._environment.api_ca
 
     def _members(self) -> list[Member]:
         return [peer.member for peer in self._consensus.status().peers]

@@ -43,7 +43,7 @@ _log = structlog.stdlib.get_logger(__name__)
 class Enrolment:
     """Issues and redeems secondary tokens.
 
-    api_authority: the PEM certificates with which a secondary verifies this node's API port.
+    api_authority: returns the PEM certificates with which a secondary verifies this node's API port.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Enrolment:
         raft: RaftNode,
         consensus: Consensus,
         seal: SealManager,
-        api_authority: str,
+        api_authority: Callable[[], str],
         check_members: Callable[[], Awaitable[int]],
         runtime: Runtime,
     ) -> None:
@@ -72,14 +72,14 @@ class Enrolment:
 
         public_key: the result of `public_key` on the only cluster that may use the token; empty for any cluster.
         """
-        if not self._api_authority:
+        if not self._api_authority():
             raise FailedPrecondition(f"every listener of this node has tls_disable, but {activation.TLS_REQUIRED}")
         key = _decode_public_key(public_key) if public_key.strip() else b""
         secret = await self._replication.transitions.invite(name, ttl_s=ttl_s, mode=mode, public_key=key)
         site = self._replication.site()
         addresses = tuple(peer.member.api_address for peer in self._raft.status().peers)
         return secondary_token.encode(
-            SecondaryToken(site.cluster_id, site.name, addresses, self._api_authority, secret)
+            SecondaryToken(site.cluster_id, site.name, addresses, self._api_authority(), secret)
         )
 
     async def admit(self, request: str) -> tuple[Secondary, str]:

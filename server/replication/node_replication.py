@@ -82,11 +82,17 @@ class NodeReplication(Replication):
             runtime=runtime,
         )
         self._config = config
+        self._api_authority = read_api_authority(config)
         self._members = network
         serve_supported_level(network)
         self._proposing = proposing
         self.readiness = Readiness(self, raft, barrier, runtime, can_audit)
         metrics.add_collector(ReplicationCollector(self, self.readiness, raft, runtime))
+
+    def reload_certificates(self) -> None:
+        """Read the CAs that other clusters are told to trust. Raises FailedPrecondition and OSError."""
+        self._api_authority = read_api_authority(self._config)
+        self.set_authority(certificates(Path(self._config.cluster.tls.ca_file).read_bytes()))
 
     async def check_members(self) -> int:
         """Return the highest feature level that all members support. Raise FailedPrecondition if a member does not
@@ -187,7 +193,7 @@ class NodeReplication(Replication):
             raft=self._raft,
             consensus=self._proposing,
             seal=seal,
-            api_authority=read_api_authority(self._config),
+            api_authority=lambda: self._api_authority,
             event=event,
             check_members=self.check_members,
             runtime=self._runtime,

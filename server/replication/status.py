@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.raft.consensus import ConsensusStatus
 from holdfast.cluster.replication import forks, unsent
 from holdfast.cluster.replication.promotion_wait import PromotionWait
@@ -44,6 +45,7 @@ def status_of(
         "epoch": {"number": replication_state.epoch.number, "id": replication_state.epoch.id},
         "stop_writes_after_seconds": replication_state.stop_writes_after_s,
     }
+    status["trusted_clusters"] = _trusted_clusters(replication.state_tracker.current)
     status["has_unsent"] = unsent.exists(replication.receiver.state)
     status["drill"] = replication.in_drill()
     if replication_state.role is Role.SECONDARY:
@@ -60,6 +62,22 @@ def _promotion(wait: PromotionWait) -> dict[str, Any] | None:
     if (left_s := wait.left_s) is not None:
         return {"state": "waiting", "wait_seconds": math.ceil(left_s)}
     return {"state": "finishing", "wait_seconds": 0} if wait.is_finishing else None
+
+
+def _trusted_clusters(replication_state: ReplicationState | None) -> list[dict[str, Any]]:
+    """Return the CAs of the clusters that this one communicates with, now or after a promotion."""
+    parts = () if replication_state is None else (replication_state.upstream, replication_state)
+    sites = {site.cluster_id: site for part in parts if part is not None for site in part.known_sites()}
+    return [
+        {"cluster_id": site.cluster_id, "cluster_name": site.name, "cas": _ca_names(site)} for site in sites.values()
+    ]
+
+
+def _ca_names(site: Site) -> list[str]:
+    try:
+        return ca_names(site.authority.encode())
+    except ValueError:
+        return []  # an unusable bundle is logged when it arrives, and must not hide the status
 
 
 def _readiness(readiness: Readiness) -> dict[str, Any]:

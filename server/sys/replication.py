@@ -116,7 +116,7 @@ _CONFIG = {
 class ReplicationPaths:
     """The replication endpoints.
 
-    api_authority: the PEM CA certificate of the nodes' API ports.
+    api_authority: returns the PEM CA certificate of the nodes' API ports.
     event: takes the name and the fields of an audit event.
     """
 
@@ -129,7 +129,7 @@ class ReplicationPaths:
         raft: RaftNode,
         consensus: Consensus,
         seal: SealManager,
-        api_authority: str,
+        api_authority: Callable[[], str],
         event: Callable[..., None],
         check_members: Callable[[], Awaitable[int]],
         runtime: Runtime,

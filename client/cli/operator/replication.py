@@ -385,6 +385,8 @@ def _format_status(state: Mapping[str, Any]) -> str:
         facts["Drill"] = "yes: no other cluster is contacted"
     if state.get("revoked"):
         facts["Revoked"] = "yes: a promotion begins a drill"
+    if trusted := state.get("trusted_clusters"):
+        facts["Trusted CAs"] = "; ".join(f"{one['cluster_name']}: {', '.join(one['cas'])}" for one in trusted)
     if state.get("has_unsent"):
         facts["Unsent Changes"] = "retained: see `holdfast operator replication unsent list`"
     if mode == "secondary":

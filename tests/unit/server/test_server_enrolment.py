@@ -27,7 +27,7 @@ async def enrolment_of(cluster: KeyedCluster) -> enrolment.Enrolment:
         raft=cluster.raft,
         consensus=cluster.raft,
         seal=cluster.seal,
-        api_authority="unused",
+        api_authority=lambda: "unused",
         check_members=check_members,
         runtime=cluster.runtime("a"),
     )
