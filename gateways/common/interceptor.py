@@ -250,6 +250,7 @@ class Interceptor:
             else:
                 self._streams.add(-entry.counted)
             self._running.pop(task, None)
+            task = ended = None  # both lead to this frame, and a cycle would outlive a stream until a full collection
             self._meter.call_done(entry.name, outcome, self._runtime.monotonic() - started)
             if _verbose(logging.DEBUG):
                 log.debug("call", method=entry.name, outcome=outcome, request_id=call_id)

@@ -1,8 +1,18 @@
 """The interceptor's own parts, without a protocol."""
 
+import asyncio
+import gc
+import math
 import secrets
+import weakref
 
-from holdfast.gateways.common.interceptor import in_bulk
+import pytest
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.interceptor import Entry, Interceptor, in_bulk
+from holdfast.proto.errors import Unavailable
+from holdfast.server.telemetry.metrics import Metrics
 
 
 def test_numbers_drawn_in_bulk_are_those_of_the_source_each_given_once() -> None:
@@ -17,3 +27,32 @@ def test_numbers_drawn_in_bulk_are_those_of_the_source_each_given_once() -> None
     assert b"".join(taken) == b"".join(drawn)
     assert len(drawn) == 2
     assert take(100) == drawn[2]
+
+
+@pytest.mark.parametrize("ended_by", ["the client", "the node"])
+async def test_an_interrupted_stream_is_freed_without_the_cycle_collector(ended_by: str) -> None:
+    interceptor = Interceptor(meter=Metrics(version="0").calls, runtime=Runtime())
+    entry, message, started = Entry(name="watch", stream_s=math.inf), asyncio.Event(), asyncio.Event()
+    reference = weakref.ref(message)
+
+    def metadata(_source: None, call_id: str) -> Call:
+        return Call(id=call_id, token="", remote_address="", timeout_s=30)
+
+    async def stream(message: asyncio.Event, _call: Call) -> None:
+        started.set()
+        await message.wait()
+
+    task = asyncio.create_task(interceptor.serve(entry, metadata, None, stream, message))
+    gc.disable()
+    try:
+        await started.wait()
+        if ended_by == "the client":
+            task.cancel()
+        else:
+            await interceptor.drain(30)
+        await asyncio.wait([task])
+        assert task.cancelled() if ended_by == "the client" else isinstance(task.exception(), Unavailable)
+        del task, message
+        assert reference() is None
+    finally:
+        gc.enable()
