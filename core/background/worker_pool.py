@@ -38,16 +38,17 @@ another thread, so a login flood barely slows reads and writes, especially on th
 class WorkerPool:
     """A thread pool with a bounded queue.
 
+    It has its own threads, because malloc retains the memory of a password hash for each thread that has computed one.
+
     running_max, waiting_max: the limits on running and queued jobs.
-    name: if set, the pool has dedicated threads with this name.
-    nice: the nice increment of the dedicated threads.
+    name, nice: the name and the nice increment of the threads.
     """
 
     def __init__(
-        self, *, running_max: int = RUNNING_MAX, waiting_max: int = WAITING_MAX, name: str = "", nice: int = 0
+        self, *, running_max: int = RUNNING_MAX, waiting_max: int = WAITING_MAX, name: str = "compute", nice: int = 0
     ) -> None:
         begin = functools.partial(_lower_priority, nice)
-        self._threads = ThreadPoolExecutor(running_max, name, begin) if name else None
+        self._threads = ThreadPoolExecutor(running_max, name, begin)
         self._running_max = running_max
         self._waiting_max = waiting_max
         self._running = 0

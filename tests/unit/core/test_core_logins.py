@@ -348,6 +348,13 @@ async def test_expensive_work_is_bounded_and_a_caller_that_leaves_keeps_no_turn(
     assert repr(workers) == "<WorkerPool running=0 waiting=0>"
 
 
+async def test_a_pool_uses_no_more_threads_than_it_runs_jobs() -> None:
+    together = threading.Barrier(4)
+    await asyncio.gather(*(asyncio.to_thread(together.wait, 60) for _ in range(4)))  # the default executor grows
+    workers = WorkerPool(running_max=2)
+    assert len({await workers.run(threading.get_ident) for _ in range(40)}) <= 2
+
+
 async def test_disabling_a_mount_ends_its_tokens_and_those_made_with_them_at_once() -> None:
     node = await with_users(token_policies="maker")
     await node.ask(
