@@ -10,6 +10,7 @@ LIVES  ?= 1000
 SECRETS ?= 100000
 ROUNDS ?= 5
 CASES  ?= 20000
+MINUTES ?= 60
 DIST   ?= dist
 SERVERS ?= holdfast holdfast@4d218e3
 PIP    := $(BIN)/pip --disable-pip-version-check -q
@@ -24,7 +25,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -102,6 +103,9 @@ leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost
 
 storm: dev ## expire LEASES=1000 database credentials within seconds, and measure reads before and during the expiry
 	@LEASES=$(LEASES) $(BIN)/pytest -q -n 0 -m slow tests/integration/test_lease_storm.py
+
+soak: dev ## load three nodes for MINUTES=60, and fail unless memory, descriptors, disk and record counts level off
+	@PYTHONPATH=tests $(BIN)/python -m soak.run --minutes $(MINUTES) --samples bench-reports/soak.jsonl
 
 permissions: dev ## compare LIVES=1000 random sequences of mount, policy, token and namespace operations with a reference model
 	@LIVES=$(LIVES) $(BIN)/pytest -q tests/property/core/test_core_permissions_model.py
