@@ -39,7 +39,7 @@ def status_of(
         invitations=tuple(entry for entry in replication_state.invitations if entry.mode is mode),
     )
     site = replication.site()
-    status = {
+    status: dict[str, Any] = {
         "mode": replication_state.role.value,
         "cluster_id": site.cluster_id,
         "epoch": {"number": replication_state.epoch.number, "id": replication_state.epoch.id},

@@ -10,12 +10,15 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 from support.prerequisites import ROOT
 from support.running import Running, assert_nothing_lost, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
+from holdfast.client.replication import operation_token
 from holdfast.cluster.peer.tls import Kind
+from holdfast.server import pki
 from holdfast.server.replication import secondary_token
 
 PAGE = (ROOT / "docs/operations/replace-ca.md").read_text()
@@ -84,6 +87,21 @@ class Operator:
         shutil.copy(self.folder / "both.crt", self.running.cluster.ca_file)  # for the test's clients
 
 
+def wait_until_replicated(london: Running, paris: Running) -> None:
+    with london.client() as primary, paris.client() as secondary:
+        primary.kv.put("marker", {"value": "written"})
+        index = primary.logical.read(f"{DR}/status").data["last_index"]
+        eventually(lambda: secondary.logical.read(f"{DR}/status").data["last_index"] >= index, "replication")
+
+
+def replicate(london: Running, paris: Running) -> None:
+    with london.client() as primary, paris.client() as secondary:
+        primary.logical.write(f"{DR}/primary/enable", {})
+        token = primary.logical.write(f"{DR}/primary/secondary-token", {"id": "paris"}).data["token"]
+        secondary.logical.write(f"{DR}/secondary/enable", {"token": token})
+    wait_until_replicated(london, paris)
+
+
 def trusted_cas(running: Running) -> list[str]:
     """Return the names of the CAs that a cluster trusts for the only other cluster."""
     with running.client() as client:
@@ -111,20 +129,10 @@ def is_closed(connection: ssl.SSLSocket) -> bool:
 @pytest.mark.slow
 def test_both_clusters_replace_their_ca_without_a_restart_or_a_failed_write(tmp_path: Path) -> None:
     with running_cluster(3, install_own_files) as london, running_cluster(1, install_own_files) as paris:
-        with london.client() as primary, paris.client() as secondary:
-            primary.logical.write(f"{DR}/primary/enable", {})
-            token = primary.logical.write(f"{DR}/primary/secondary-token", {"id": "paris"}).data["token"]
-            secondary.logical.write(f"{DR}/secondary/enable", {"token": token})
+        replicate(london, paris)
         at_london, at_paris = Operator(london, tmp_path / "london"), Operator(paris, tmp_path / "paris")
         old_certs = at_london.folder / "certs"
 
-        def wait_until_replicated() -> None:
-            with london.client() as primary, paris.client() as secondary:
-                primary.kv.put("marker", {"value": "written"})
-                index = primary.logical.read(f"{DR}/status").data["last_index"]
-                eventually(lambda: secondary.logical.read(f"{DR}/status").data["last_index"] >= index, "replication")
-
-        wait_until_replicated()
         at_london.trust_both()
         writers = london.writers("during")
         try:
@@ -138,14 +146,14 @@ def test_both_clusters_replace_their_ca_without_a_restart_or_a_failed_write(tmp_
             for node, kind in ((london.cluster.nodes[1], Kind.JOIN), (paris.cluster.nodes[0], Kind.REMOTE)):
                 with connect(node, old_certs, kind) as later:
                     assert is_closed(later)
-            wait_until_replicated()
+            wait_until_replicated(london, paris)
 
             at_paris.trust_both()
             eventually(lambda: "holdfast-2 CA" in trusted_cas(london), "london learns the new CA")
             at_paris.run("switch", without="import-ca")  # a DR secondary issues no join tokens
             at_paris.run("remove")
             eventually(lambda: trusted_cas(london) == ["holdfast-2 CA"], "london drops the old CA")
-            wait_until_replicated()
+            wait_until_replicated(london, paris)
         finally:
             compared = assert_nothing_lost(london, writers)
         assert compared
@@ -163,3 +171,37 @@ def test_both_clusters_replace_their_ca_without_a_restart_or_a_failed_write(tmp_
         joined = subprocess.run(command, capture_output=True, text=True, check=False)
         assert joined.returncode == 0, joined.stderr
         assert (tmp_path / "joined/ca.crt").read_text() == new_ca
+
+
+def write_secrets(cluster: LocalCluster, letters: str) -> None:
+    """Make a cluster of one node use a cluster secret file with one line for each letter."""
+    (node,) = cluster.nodes
+    pki.replace_file(node.directory / "secret", "".join(f"{one * 32}\n" for one in letters).encode(), mode=0o600)
+    section = yaml.safe_load(node.config_file.read_text())["cluster"] | {"secret_file": "secret"}
+    section.pop("tls", None)
+    configure(node, cluster=section)
+
+
+@pytest.mark.slow
+def test_a_secondary_follows_a_rotated_cluster_secret_or_is_reconnected() -> None:
+    with running_cluster(1, lambda cluster: write_secrets(cluster, "a")) as london, running_cluster(1) as paris:
+
+        def restart_london(letters: str) -> None:
+            london.cluster.stop()
+            write_secrets(london.cluster, letters)
+            london.restart(london.cluster.nodes)
+
+        replicate(london, paris)
+        restart_london("ab")
+        eventually(lambda: len(trusted_cas(paris)) == 2, "paris learns the new CA")
+        restart_london("b")
+        wait_until_replicated(london, paris)
+
+        restart_london("c")  # as if paris had been disconnected during the whole rotation
+        with london.client() as primary, paris.client() as secondary:
+            eventually(lambda: "certificate" in secondary.logical.read(f"{DR}/status").data["trouble"], "trouble")
+            primary.logical.write(f"{DR}/primary/revoke-secondary", {"id": "paris"})
+            token = primary.logical.write(f"{DR}/primary/secondary-token", {"id": "paris"}).data["token"]
+            parameters = {"token": token, "dr_operation_token": operation_token(secondary, paris.shares)}
+            secondary.logical.write(f"{DR}/secondary/update-primary", parameters)
+        wait_until_replicated(london, paris)
