@@ -289,6 +289,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     stored: the field of `data` that is a `StoredJson`, if the response is cacheable.
     status: the HTTP status of a response that reports failures or queued work; 0 for a normal response.
     act: an external side effect to run before responding. The operation must declare `writes`.
+    follow_up: further writes before responding (`pipeline/follow_up.py`). For system engines only.
     audit_as_one_hash: the audit log records one hash of `data`. For large reports, whose values need no separate hash.
     """
 
@@ -313,6 +314,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     status: int = 0
     act: Act | None = None
     audit_as_one_hash: bool = False
+    follow_up: Any = None
 
     def __repr__(self) -> str:
         return f"<Response data={'none' if self.data is None else 'hidden'} warnings={len(self.warnings)}>"

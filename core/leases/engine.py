@@ -21,7 +21,8 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import revoke_now
-from holdfast.core.leases.token_prefix_revocation import revoke_tokens
+from holdfast.core.leases.token_prefix_revocation import is_token_prefix, revoke_tokens
+from holdfast.core.leases.token_prefix_scan import count_response
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
@@ -207,9 +208,10 @@ class LeasesEngine:
     async def _revoke_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
         prefix = _prefix(ctx)
-        tokens = await revoke_tokens(ctx, txn, ctx.fields["prefix"].strip("/"))
+        if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
+            return await revoke_tokens(ctx, txn, relative)
         if not await _ids_under(view, prefix, 1):
-            return _tokens_revoked(tokens)
+            return count_response(0)
         if _is_synchronous(ctx):
             ids = await _ids_under(view, prefix, SYNC_MAX + 1)
             if len(ids) <= SYNC_MAX:
@@ -225,10 +227,11 @@ class LeasesEngine:
 
     async def _revoke_force(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
-        tokens = await revoke_tokens(ctx, txn, ctx.fields["prefix"].strip("/"))
+        if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
+            return await revoke_tokens(ctx, txn, relative)
         ids = await _ids_under(view, _prefix(ctx), SYNC_MAX + 1 if ctx.vault_api else 1)
         if not ids:
-            return _tokens_revoked(tokens)
+            return count_response(0)
         if ctx.vault_api and len(ids) <= SYNC_MAX:  # the job below removes the leases that fail here
             hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
             if not await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S):
@@ -261,17 +264,6 @@ def _is_synchronous(ctx: HandlerContext) -> bool:
 
 def _queued(ctx: HandlerContext, warning: str) -> Response:
     return Response(warnings=(warning,), status=HTTPStatus.ACCEPTED.value if ctx.vault_api else 0)
-
-
-def _tokens_revoked(found: int | None) -> Response:
-    """Return the response to revoking a prefix that has no leases, but may have tokens.
-
-    found: the number of tokens revoked; None if their revocation continues in the background.
-    """
-    if found is None:
-        return Response(warnings=("the tokens under this prefix are being revoked",))
-    nothing = ("nothing was revoked: there are no leases or tokens under this prefix",)
-    return Response(data={"revoked": found}, warnings=() if found else nothing)
 
 
 def _apply_terms(entry: LeaseEntry, terms: NewLease) -> LeaseEntry:

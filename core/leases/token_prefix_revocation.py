@@ -1,106 +1,102 @@
 """Revokes tokens by the path that created them, such as `auth/userpass/login/amy`.
 
-In Vault, tokens have leases, so its users revoke them by prefix. There is no index by path, so all tokens of the
-namespace are scanned: within the request if there are few, and otherwise by the leader, a page at a time.
+In Vault, tokens have leases, so its users revoke them by prefix. The request writes one record that token validation
+reads (`tokens/revoked_prefixes.py`). There is no index by path, so the leader then scans all tokens of the namespace to
+delete the revoked ones. One scan serves every revocation that preceded it, and then removes those from the record.
+
+token-cleanup/<namespace UUID>    the namespace's path: it has pending revocations
+token-cleanup-cursor              the scan's position. It is separate, so that a request never conflicts with a page
+
+Below feature level 3, see `token_prefix_scan.py`.
 """
 
 from __future__ import annotations
 
-from datetime import datetime
-
 import msgspec
 
-from holdfast.core.background.throttle import throttle
+from holdfast.core.leases import token_prefix_scan
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.leases.token_prefix_scan import count_response, find_tokens, revoke_page
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.tokens import store
-from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
-from holdfast.core.tokens.tidy import PAGE, page
-from holdfast.storage.decoding import decode_record
+from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.tokens import revoked_prefixes
+from holdfast.core.tokens.store import tokens_prefix
+from holdfast.storage.decoding import FORMAT, decode_record
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
-AT_ONCE_MAX = 400
-"""The number of tokens scanned within the request."""
-
-_JOBS_PREFIX = "tokens-below"
-"""The storage prefix of token revocation jobs. It differs from that of lease jobs, so older leaders ignore them."""
+_PENDING, _CURSOR = "token-cleanup", "token-cleanup-cursor"
 
 
-class TokensBelow(msgspec.Struct, frozen=True, kw_only=True):
-    """A pending token revocation by prefix.
+class _Cursor(msgspec.Struct, frozen=True, kw_only=True):
+    """The position of the cleanup."""
 
-    namespace: the namespace's path.
-    prefix: the creation path prefix, in whole segments.
-    until: tokens created later are not revoked.
-    after: the scan cursor.
-    """
+    name: str = ""
+    """The name, below `_PENDING`, of the namespace that is being scanned or was scanned last."""
 
-    namespace: str
-    prefix: str
-    until: datetime
+    generation: int = 0
+    """The namespace's generation when the scan began; 0 between scans."""
+
     after: str = ""
-
-    def __repr__(self) -> str:
-        return "<TokensBelow>"
+    format: int = FORMAT
 
 
-async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> int | None:
-    """Revoke the tokens created under a path prefix in the request's namespace.
+def is_token_prefix(prefix: str) -> bool:
+    """Return whether a prefix, relative to its namespace, names tokens instead of the leases of secrets."""
+    return prefix.split("/")[0] == "auth"
 
-    Return their number, or None if the leader continues the work in the background.
-    """
-    if prefix.split("/")[0] != "auth":
-        return 0
-    job = TokensBelow(namespace=ctx.scope.path, prefix=prefix, until=ctx.now)
-    total = 0
-    for _ in range(AT_ONCE_MAX // PAGE):
-        job, revoked = await _page(txn, ctx.scope, job)
-        total += revoked
-        if not job.after:
-            return total
-    txn.view(LEASES_PREFIX).put(f"{_JOBS_PREFIX}/{ctx.random_bytes(12).hex()}", msgspec.msgpack.encode(job))
-    return None
+
+async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> Response:
+    """Revoke the tokens created under a path prefix in the request's namespace. Count them if there are few."""
+    if await txn.feature_level() < FeatureLevel.V0_4:
+        return await token_prefix_scan.revoke_tokens(ctx, txn, prefix)
+    view = txn.view(tokens_prefix(ctx.scope))
+    before = await revoked_prefixes.load(view)
+    revoked = before.adding(prefix)
+    revoked_prefixes.save(view, revoked)
+    txn.view(LEASES_PREFIX).put(f"{_PENDING}/{_name(ctx.scope)}", ctx.scope.path.encode())
+    found = await find_tokens(txn, ctx.scope, lambda entry: revoked.covers(entry) and not before.covers(entry))
+    return Response() if found is None else count_response(len(found))
 
 
 async def run_step(txn: Transaction) -> bool:
-    """Process one page of a pending revocation. Return whether there was one."""
+    """Delete the revoked tokens in one page. Return whether there was any work."""
+    if await token_prefix_scan.run_step(txn):
+        return True
     view = txn.view(LEASES_PREFIX)
-    names = await view.list(_JOBS_PREFIX, limit=1)
-    if not names:
-        return False
-    name = f"{_JOBS_PREFIX}/{names[0]}"
-    job = await _load(view, name)
-    scope = (await stored_namespaces(txn)).scope(job.namespace)
-    if scope is not None:
-        job, _ = await _page(txn, scope, job)
-    if scope is None or not job.after:
-        view.delete(name)
-    else:
-        view.put(name, msgspec.msgpack.encode(job))
+    stored = decode_record(await view.get(_CURSOR), _Cursor, "the cursor of the token cleanup")
+    cursor = stored or _Cursor()
+    if not cursor.generation:  # take the namespaces in turn
+        names = await view.list(_PENDING, after=cursor.name, limit=1) or await view.list(_PENDING, limit=1)
+        if not names:
+            if stored is not None:
+                view.delete(_CURSOR)
+            return stored is not None
+        cursor = _Cursor(name=names[0])
+    view.put(_CURSOR, msgspec.msgpack.encode(await _clean_page(txn, view, cursor)))
     return True
 
 
-async def _page(txn: Transaction, scope: Scope, job: TokensBelow) -> tuple[TokensBelow, int]:
-    """Revoke the matching tokens in the next page. Return the advanced job and the number revoked.
+async def _clean_page(txn: Transaction, view: StorageView, cursor: _Cursor) -> _Cursor:
+    pending = f"{_PENDING}/{cursor.name}"
+    path = await txn.unchecked(view.get(pending))
+    scope = None if path is None else (await stored_namespaces(txn)).scope(path.decode())
+    if scope is None or _name(scope) != cursor.name:  # the namespace was deleted, with its tokens
+        view.delete(pending)
+        return _Cursor(name=cursor.name)
+    tokens = txn.view(tokens_prefix(scope))
+    revoked = await txn.unchecked(revoked_prefixes.load(tokens))  # further revocations must not delay the scan
+    generation = cursor.generation or revoked.generation
+    _, after = await revoke_page(txn, scope, cursor.after, revoked.covers)
+    if after:
+        return _Cursor(name=cursor.name, generation=generation, after=after)
+    remaining = (await revoked_prefixes.load(tokens)).after(generation)
+    revoked_prefixes.save(tokens, remaining)
+    if not remaining.prefixes:
+        view.delete(pending)
+    return _Cursor(name=cursor.name)
 
-    Non-expiring tokens are skipped, because in Vault they have no lease.
-    """
-    view = txn.view(tokens_prefix(scope))
-    hashes, after = await page(view, job.after)
-    revoked = 0
-    for position, name in enumerate(hashes, 1):
-        await throttle(position)
-        entry = await store.entry_at(view, name)
-        if entry is None or not entry.ttl_s or entry.created > job.until:
-            continue
-        if f"{entry.path}/".startswith(f"{job.prefix}/"):
-            await store.revoke(view, AuthenticatedToken(name, entry))
-            revoked += 1
-    return msgspec.structs.replace(job, after=after), revoked
 
-
-async def _load(view: StorageView, name: str) -> TokensBelow:
-    record = await view.get(name)
-    return decode_record(record or b"", TokensBelow, "a token revocation job's record")
+def _name(scope: Scope) -> str:
+    return scope.uuid or scope.id

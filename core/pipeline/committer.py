@@ -7,17 +7,19 @@ The step to evaluate is passed in, so this module does not depend on tokens, mou
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.contention import RecordQueues
+from holdfast.core.pipeline.follow_up import FollowUp
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
+    Fatal,
     HoldfastError,
     InvalidArgument,
     NotFound,
@@ -210,7 +212,8 @@ class Committer:
                 await released.wait()
         self._gate()
         # A side effect's response is recorded after it has run, and an approved action has its own deduplication.
-        deferred = call.intent is not None or response.granted
+        # A retry of a request with a follow-up runs again, because the follow-up may not have finished.
+        deferred = call.intent is not None or response.granted or response.follow_up is not None
         record = None if recorder is None or deferred else await recorder.record(response)
         relied_on = txn.relied_on
         if relied_on is None:
@@ -243,6 +246,28 @@ class Committer:
             if not isinstance(await self._propose(call, txn.batch()), Conflicted):
                 return
         raise Conflict("the request kept conflicting with concurrent uses of the token: retry the request")
+
+    async def follow_up(self, call: Call, work: FollowUp) -> Sequence[str]:
+        """Run the follow-up of a committed write, and return its warnings. Raises OutcomeUnknown if it fails."""
+
+        async def commit(step: Callable[[Transaction], Awaitable[T]]) -> T:
+            for attempt in range(self._limits.attempts_max):
+                call.deadline.sent = True  # the request has taken effect in part
+                await (self.pause(call, attempt) if attempt else asyncio.sleep(0))
+                txn = self.transaction()
+                result = await step(txn)
+                if not txn.writes or not isinstance(await self._propose(call, txn.batch()), Conflicted):
+                    return result
+            raise Conflict("the request kept conflicting with concurrent writes")
+
+        try:
+            return await work(commit)
+        except Fatal:
+            raise
+        except HoldfastError as error:
+            raise OutcomeUnknown(
+                f"the request was interrupted ({error.reason}), and continues in the background: repeat it to wait"
+            ) from None
 
     async def propose_for_worker(self, batch: Batch, timeout_s: float) -> Outcome:
         """Propose a worker process's batch, unless it would overtake requests that are queued for a record."""

@@ -155,7 +155,8 @@ class Postprocessor:
                     field="wrap_ttl",
                 )
             if call.intent is None:
-                return await self._wrap(txn, response, call, admitted)
+                wrapped = await self._wrap(txn, response, call, admitted)
+                return msgspec.structs.replace(wrapped, follow_up=response.follow_up)
             # Wrap later, because the side effect may add fields.
             wrap = partial(self._wrap, call=call, admitted=admitted)
             call.intent = msgspec.structs.replace(call.intent, wrap=wrap)

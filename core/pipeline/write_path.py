@@ -121,6 +121,9 @@ class WritePath:
             self._in_flight -= 1
         if response.refusal:
             raise refusal_error(response)
+        if response.follow_up is not None:
+            warnings = await self._committer.follow_up(call, response.follow_up)
+            return msgspec.structs.replace(response, follow_up=None, warnings=(*response.warnings, *warnings))
         return response if call.intent is None else await self._acting.act(call, call.intent, response)
 
     async def commit_for_worker(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:

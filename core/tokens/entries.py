@@ -58,6 +58,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     format: int = FORMAT
     pending_use: bytes | msgspec.UnsetType = msgspec.UNSET
     """Identifies the request that holds one of `num_uses` while the primary cluster commits its write."""
+    generation: int | msgspec.UnsetType = msgspec.UNSET
+    """The number of revocations by prefix that preceded the token (`revoked_prefixes.py`); unset for none."""
 
     @property
     def expires(self) -> datetime | None:

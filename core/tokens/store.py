@@ -9,13 +9,14 @@ accessor/<hash>          the token's hash; <hash> = HMAC-SHA-256(salt, "accessor
 child/<hash>/<hash>      the second token is a child of the first; empty, or the child's namespace ID if that differs
 vault-key                the key that verifies tokens imported from Vault (`vault_tokens.py`)
 access-key/<name>        the token's access key (`access_keys.py`)
+revoked-prefixes         the creation paths whose tokens are revoked and await deletion (`revoked_prefixes.py`)
 ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)
 
 All records are under `local/token/` (see `mounts/scope.py` for other namespaces), because a token belongs to one
 cluster and one namespace. An accessor identifies a token for lookup or revocation but cannot authenticate.
 
-A token is valid while it and all its ancestors exist and have not expired. Revoking a token therefore invalidates all
-its descendants immediately; their records are swept later.
+A token is valid while it and all its ancestors exist, have not expired, and are under no revoked prefix. Revoking a
+token therefore invalidates all its descendants immediately; their records are swept later.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from holdfast.core.plugin import Caller, StorageView, legacy_markers
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.core.plugin.names import scan
-from holdfast.core.tokens import vault_tokens
+from holdfast.core.tokens import revoked_prefixes, vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
 from holdfast.proto.errors import Corruption, FailedPrecondition, Unauthenticated, Unavailable
 
@@ -146,6 +147,8 @@ async def create(
     token = chosen or TOKEN_PREFIX + _base64url(random_bytes(TOKEN_BYTES)) + ("" if scope.is_root else f".{scope.id}")
     hashes = await _hashes(view)
     token_hash = hashes.token(token)
+    if generation := (await revoked_prefixes.load(view)).generation:
+        entry = msgspec.structs.replace(entry, generation=generation)
     view.put(f"id/{token_hash}", encode(entry))
     view.put(f"accessor/{hashes.accessor(entry.accessor)}", token_hash.encode())
     if not entry.orphan:
@@ -324,13 +327,15 @@ async def is_valid(view: StorageView, entry: TokenEntry, now: datetime, mounted:
 
 
 async def effective_expiration(view: StorageView, entry: TokenEntry, mounted: Container[str]) -> datetime:
-    """Return the earliest expiration of a token and its ancestors; LONG_AGO if an ancestor or its auth method is gone.
+    """Return the earliest expiration of a token and its ancestors; LONG_AGO if one is revoked or its method is gone.
 
     The reads become preconditions, so a write conflicts with the revocation of any ancestor.
     """
     ends = NEVER
     for _ in range(DEPTH_MAX + 1):
         if entry.mount and entry.mount not in mounted:
+            return LONG_AGO
+        if revoked_prefixes.is_revocable(entry) and (await revoked_prefixes.load(view)).covers(entry):
             return LONG_AGO
         ends = min(ends, entry.expires or NEVER)
         if entry.orphan:
