@@ -63,6 +63,8 @@ class AutopilotServer:
     last_contact: timedelta
     last_index: int
     last_term: int
+    clock_skew_ms: int | None = None
+    """How far its clock is ahead of the leader's; None if that is unknown."""
 
 
 @dataclass(frozen=True)
@@ -150,6 +152,10 @@ class Health:
     node_id: str
     version: str
     server_time: datetime | None
+    drill: bool = False
+    """Whether the cluster is in a drill."""
+    clock_skew_ms: int | None = None
+    """How far the node's clock is ahead of the leader's; None if that is unknown."""
 
 
 @dataclass(frozen=True)

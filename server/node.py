@@ -16,6 +16,7 @@ from pathlib import Path
 import structlog
 
 import holdfast
+from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.network import PeerNetwork
@@ -76,6 +77,7 @@ from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_ports import ClientPorts
+from holdfast.server.clock_sync import ClockSync
 from holdfast.server.config import (
     ConfigError,
     NodeConfig,
@@ -137,7 +139,10 @@ class Node:
 
         Raises ConfigError if the data folder or a plug-in cannot be used, and Fatal if the stored data is corrupt.
         """
-        self._runtime = runtime = replace(runtime or Runtime(), on_fatal=self._on_fatal)
+        self._local_runtime = replace(runtime or Runtime(), on_fatal=self._on_fatal)
+        """Has this machine's wall clock, for what is compared with TLS certificates, files and other machines."""
+        self._clock = ClusterClock(self._local_runtime)
+        self._runtime = self._clock.runtime
         self._config = config
         self._config_file = config_file
         self._own_paths = own_paths(config, config_file)
@@ -173,7 +178,7 @@ class Node:
                 throwaway=config.chaos.throwaway,
             )
             self._peer_certificate = (
-                PeerCertificate(config, now=self._runtime.now) if config.cluster.secret_file else None
+                PeerCertificate(config, now=self._local_runtime.now) if config.cluster.secret_file else None
             )
             self._journal = RocksStore.open(self._data_dir / "journal")
             self._held.callback(self._journal.close)
@@ -188,7 +193,7 @@ class Node:
         self._workers = Supervisor(config, runtime, self._own_paths)
         self._metrics.add_workers(self._workers.collect_metrics, self._workers.metrics.merge)
         self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime, usage=self._workers.usage)
-        self._certificates = Certificates(config, runtime=runtime)
+        self._certificates = Certificates(config, runtime=self._local_runtime)
         self._metrics.add_collector(self._certificates)
         self._network = PeerNetwork(
             node_id=config.node_id,
@@ -222,6 +227,9 @@ class Node:
         )
         self._proposing = proposing = InstrumentedConsensus(self._raft, self._metrics, runtime)
         self._consensus: Consensus = proposing
+        self._clock_sync = ClockSync(self._clock, config.node_id, self._raft, self._network)
+        self._metrics.add_collector(self._clock_sync)
+        proposing.before_read = self._clock_sync.wait_until_set
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
         self._replication = NodeReplication(
             config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime, self._can_audit
@@ -298,7 +306,11 @@ class Node:
             requests_waiting=lambda: self._interceptor.in_flight > 0,
         )
         self._distribution = Distribution(
-            self._raft, self._network, Spool(self._data_dir / "restore"), node_id=config.node_id, runtime=runtime
+            self._raft,
+            self._network,
+            Spool(self._data_dir / "restore"),
+            node_id=config.node_id,
+            runtime=self._local_runtime,
         )
         self._restorer = Restorer(
             self._raft,
@@ -333,6 +345,7 @@ class Node:
         self._suspension = SuspensionDetector(runtime.monotonic)
         self._loops = [
             loop("standstill", self._suspension.step),
+            loop("clock", self._clock_sync.step, rest=self._clock_sync.rest),
             loop("disk", self._disk.step),
             loop("certificates", self._certificates.step),
             loop("certificate files", self._certificates.reload_if_changed),
@@ -437,7 +450,7 @@ class Node:
                 found_cluster=self._automatic_join.found_cluster,
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
-                runtime=runtime,
+                runtime=self._local_runtime,
             ).mounts(),
             *KeyPaths(
                 consensus=consensus,
@@ -456,7 +469,13 @@ class Node:
                 manager=self._sealing.providers,
                 runtime=runtime,
             ).mounts(),
-            *RaftPaths(consensus, self._raft, admitted=self._joining.admitted, runtime=runtime).mounts(),
+            *RaftPaths(
+                consensus,
+                self._raft,
+                admitted=self._joining.admitted,
+                clock_skew_ms=self._clock_sync.skew_ms,
+                runtime=runtime,
+            ).mounts(),
             *LeadershipPaths(
                 consensus,
                 folder=self._data_dir,
@@ -530,6 +549,7 @@ class Node:
             dr_mode=self._replication.state_tracker.role(Mode.DR),
             performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
             drill=self._replication.in_drill(),
+            clock_skew_ms=self._clock_sync.skew_ms(self._config.node_id),
         )
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
@@ -609,6 +629,7 @@ class Node:
             barrier=self._barrier,
             rate_limiter=self._rate_limiter,
             audit=self._auditing.devices,
+            clock_offset_s=lambda: self._clock.offset_s,
         )
         self._workers.attach(parts, app=app, ports=self._ports, leader_address=self._remote_leader_address)
         self._certificates.on_reload(self._workers.reload_certificates)

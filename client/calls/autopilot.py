@@ -61,8 +61,12 @@ def _duration(value: timedelta | None) -> Duration | None:
 
 
 def _state(response: pb.GetAutopilotStateResponse) -> AutopilotState:
+    return result(AutopilotState, response, servers=tuple(map(_server, response.servers)))
+
+
+def _server(server: pb.AutopilotServer) -> AutopilotServer:
     return result(
-        AutopilotState, response, servers=tuple(result(AutopilotServer, server) for server in response.servers)
+        AutopilotServer, server, clock_skew_ms=server.clock_skew_ms if server.HasField("clock_skew_ms") else None
     )
 
 

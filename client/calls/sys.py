@@ -99,7 +99,8 @@ def _cluster_unsealed(response: pb.UnsealResponse) -> ClusterUnseal:
 def _health(response: pb.HealthResponse) -> Health:
     states = {pb.HealthResponse.State.Value(f"STATE_{state.name}"): state for state in HealthState}
     state = states.get(response.state, HealthState.UNSPECIFIED)
-    return Health(state, response.node_id, response.version, moment(response, "server_time"))
+    skew_ms = response.clock_skew_ms if response.HasField("clock_skew_ms") else None
+    return Health(state, response.node_id, response.version, moment(response, "server_time"), response.drill, skew_ms)
 
 
 def _leader(response: pb.LeaderResponse) -> Leader:

@@ -31,6 +31,8 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     performance_mode: str = "disabled"
     drill: bool = False
     """Whether the cluster is in a drill."""
+    clock_skew_ms: int | None = None
+    """How far this node's clock is ahead of the leader's; None if that is unknown."""
 
 
 def state_of(

@@ -134,6 +134,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A scheduled snapshot of {{ $labels.job }} failed in the last hour. Check the snapshot target."
+      - alert: HoldfastClockSkew
+        expr: abs(holdfast_clock_skew_seconds) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the leader's. See docs/operations/clock-skew.md."
       - alert: HoldfastInDrill
         expr: max by (job) (holdfast_drill) == 1
         for: 15m

@@ -115,6 +115,7 @@ tests:
       - {series: 'holdfast_audit_failures_total{job="h", device="file/"}', values: "_x38 1x3"}
       - {series: 'holdfast_state_differing{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_snapshot_failures_total{job="h"}', values: "0x20 1x20"}
+      - {series: 'holdfast_clock_skew_seconds{job="h"}', values: "0.2x20 -120x20"}
       - {series: 'holdfast_drill{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_leader_work_failures_total{job="h", work="leases"}', values: "_x21 1+1x20"}
       - {series: 'holdfast_replication_secondary_connected{job="h", secondary="lost"}', values: "1x20 0x20"}
@@ -134,6 +135,7 @@ tests:
           - {labels: '{alertname="HoldfastAuditDeviceFailing"}', value: 1}
           - {labels: '{alertname="HoldfastAutoUnsealFailing"}', value: 1}
           - {labels: '{alertname="HoldfastBackgroundJobFailing"}', value: 1}
+          - {labels: '{alertname="HoldfastClockSkew"}', value: 1}
           - {labels: '{alertname="HoldfastDiskSpaceLow"}', value: 1}
           - {labels: '{alertname="HoldfastEventLoopStalls"}', value: 1}
           - {labels: '{alertname="HoldfastLeaseQuotaRejections"}', value: 1}

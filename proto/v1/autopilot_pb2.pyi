@@ -47,6 +47,7 @@ class AutopilotServer(_message.Message):
     LAST_CONTACT_FIELD_NUMBER: _builtins.int
     LAST_INDEX_FIELD_NUMBER: _builtins.int
     LAST_TERM_FIELD_NUMBER: _builtins.int
+    CLOCK_SKEW_MS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     address: _builtins.str
     """The peer-to-peer port, host:port."""
@@ -56,6 +57,8 @@ class AutopilotServer(_message.Message):
     last_index: _builtins.int
     """The index and term of the last entry known to be durable on the member; 0 if unknown."""
     last_term: _builtins.int
+    clock_skew_ms: _builtins.int
+    """How far the member's clock is ahead of the leader's; negative if it is behind, and absent if that is unknown."""
     @_builtins.property
     def stable(self) -> _duration_pb2.Duration:
         """How long the member's health has been unchanged, within the current leader's term."""
@@ -74,12 +77,15 @@ class AutopilotServer(_message.Message):
         last_contact: _duration_pb2.Duration | None = ...,
         last_index: _builtins.int = ...,
         last_term: _builtins.int = ...,
+        clock_skew_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last_contact", b"last_contact", "stable", b"stable"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "last_contact", b"last_contact", "stable", b"stable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "healthy", b"healthy", "last_contact", b"last_contact", "last_index", b"last_index", "last_term", b"last_term", "leader", b"leader", "node_id", b"node_id", "stable", b"stable", "voter", b"voter"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "address", b"address", "clock_skew_ms", b"clock_skew_ms", "healthy", b"healthy", "last_contact", b"last_contact", "last_index", b"last_index", "last_term", b"last_term", "leader", b"leader", "node_id", b"node_id", "stable", b"stable", "voter", b"voter"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__clock_skew_ms: _TypeAlias = _typing.Literal["clock_skew_ms"]  # noqa: Y015
+    _WhichOneofArgType__clock_skew_ms: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_skew_ms) -> _WhichOneofReturnType__clock_skew_ms | None: ...
 
 Global___AutopilotServer: _TypeAlias = AutopilotServer  # noqa: Y015
 

@@ -351,11 +351,14 @@ class HealthResponse(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     SERVER_TIME_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
+    CLOCK_SKEW_MS_FIELD_NUMBER: _builtins.int
     state: Global___HealthResponse.State.ValueType
     node_id: _builtins.str
     version: _builtins.str
     drill: _builtins.bool
     """Whether the cluster is in a drill, in which it does not act as production."""
+    clock_skew_ms: _builtins.int
+    """How far this node's clock is ahead of the leader's; negative if it is behind, and absent if that is unknown."""
     @_builtins.property
     def server_time(self) -> _timestamp_pb2.Timestamp:
         """The time on this node's own clock."""
@@ -368,12 +371,15 @@ class HealthResponse(_message.Message):
         version: _builtins.str = ...,
         server_time: _timestamp_pb2.Timestamp | None = ...,
         drill: _builtins.bool = ...,
+        clock_skew_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["server_time", b"server_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "server_time", b"server_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "node_id", b"node_id", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "drill", b"drill", "node_id", b"node_id", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__clock_skew_ms: _TypeAlias = _typing.Literal["clock_skew_ms"]  # noqa: Y015
+    _WhichOneofArgType__clock_skew_ms: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_skew_ms) -> _WhichOneofReturnType__clock_skew_ms | None: ...
 
 Global___HealthResponse: _TypeAlias = HealthResponse  # noqa: Y015
 

@@ -69,7 +69,11 @@ class RaftSeat(Protocol):
 
 
 class RaftPaths:
-    """Serves `sys/storage/raft`. admitted: called with the node id after a join, also if it was already a member."""
+    """Serves `sys/storage/raft`.
+
+    admitted: called with the node id after a join, also if it was already a member.
+    clock_skew_ms: returns how far a member's clock is ahead of the leader's; None if that is unknown.
+    """
 
     def __init__(
         self,
@@ -77,8 +81,10 @@ class RaftPaths:
         seat: RaftSeat,
         *,
         admitted: Callable[[str], Awaitable[None]],
+        clock_skew_ms: Callable[[str], int | None] = lambda _node_id: None,
         runtime: Runtime,
     ) -> None:
+        self._clock_skew_ms = clock_skew_ms
         self._consensus = consensus
         self._seat = seat
         self._admitted = admitted
@@ -194,7 +200,10 @@ class RaftPaths:
                 "failure_tolerance": state.failure_tolerance,
                 "leader": state.leader,
                 "voters": list(state.voters),
-                "servers": {server.node_id: _server(server, now_s) for server in state.servers},
+                "servers": {
+                    server.node_id: _server(server, now_s, self._clock_skew_ms(server.node_id))
+                    for server in state.servers
+                },
             }
         )
 
@@ -245,7 +254,7 @@ def _peer(progress: PeerProgress) -> dict[str, Any]:
     }
 
 
-def _server(server: ServerState, now_s: float) -> dict[str, Any]:
+def _server(server: ServerState, now_s: float, clock_skew_ms: int | None) -> dict[str, Any]:
     role = "voter" if server.voter else "non-voter"
     return {
         "id": server.node_id,
@@ -260,6 +269,7 @@ def _server(server: ServerState, now_s: float) -> dict[str, Any]:
         "last_term": server.last_term,
         "stable": go_duration(server.stable_s),
         "stable_since": rfc3339_of(now_s - server.stable_s),
+        "clock_skew_ms": clock_skew_ms,
     }
 
 

@@ -251,6 +251,7 @@ class SealPaths:
                 "node_id": report.node_id,
                 "server_time": rfc3339_of(now_s),
                 **({"drill": True} if report.drill else {}),
+                **({} if report.clock_skew_ms is None else {"clock_skew_ms": report.clock_skew_ms}),
             }
         )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any
 
 from holdfast.cluster.raft.consensus import (
@@ -30,6 +30,8 @@ class InstrumentedConsensus(Consensus):
         """Called with each batch that this node proposes. Raises to reject the proposal."""
         self.check_read: Callable[[bytes], None] | None = None
         """Called with each key or prefix that is read; raises if it cannot be served."""
+        self.before_read: Callable[[float], Awaitable[None]] | None = None
+        """Awaited at the end of each read barrier, with the time that remains."""
         self.propose_remotely: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """If set, replaces the consensus module's `propose`, for writes that involve another cluster."""
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
@@ -78,7 +80,10 @@ class InstrumentedConsensus(Consensus):
     async def read_barrier(self, *, timeout_s: float) -> int:
         started = self._runtime.monotonic()
         index = await self._inner.read_barrier(timeout_s=timeout_s)
-        self._metrics.read_barrier_done(self._runtime.monotonic() - started)
+        took_s = self._runtime.monotonic() - started
+        self._metrics.read_barrier_done(took_s)
+        if self.before_read is not None:
+            await self.before_read(timeout_s - took_s)
         return index
 
     def get(self, key: bytes) -> Coroutine[Any, Any, Record | None]:

@@ -45,6 +45,7 @@ class NodeParts:
     handle: serves a request like `Core.handle`.
     read: returns a record like `Consensus.get`, without yielding to the event loop.
     barrier: returns the open barrier after checking quorum contact; raises Sealed.
+    clock_offset_s: returns `ClusterClock.offset_s`.
     unauthenticated: paces the requests without a valid token that the workers hand over.
     """
 
@@ -55,6 +56,7 @@ class NodeParts:
     barrier: Callable[[], Barrier]
     rate_limiter: RateLimiter
     audit: AuditDevices
+    clock_offset_s: Callable[[], float | None] = lambda: None
     unauthenticated: Lane = field(default_factory=_unauthenticated_lane)
 
 
@@ -66,6 +68,7 @@ class WorkerService:
         self._parts = parts
         self._barrier = parts.barrier()
         self._sent_keyring: Keyring | None = None
+        self._sent_offset_s: float | None = None
         self._chains: dict[str, asyncio.Future[int | None]] = {}
         link.handlers |= {
             "get": parts.read,
@@ -84,6 +87,7 @@ class WorkerService:
         }
         self._unsubscribe = parts.consensus.subscribe(self._applied)
         self._send_keys()
+        self._send_clock()
 
     def forget(self) -> None:
         """Clear the worker's caches."""
@@ -111,6 +115,12 @@ class WorkerService:
             self._link.notify("keys", keyring.export_data_keys(), self._barrier.fence)
             self._sent_keyring = keyring
 
+    def _send_clock(self) -> None:
+        """Send the offset of the leader's clock if it has changed."""
+        if (offset_s := self._parts.clock_offset_s()) != self._sent_offset_s:
+            self._link.notify("clock", offset_s)
+            self._sent_offset_s = offset_s
+
     async def _refresh_keys(self) -> None:
         await self._barrier.refresh()
         self._send_keys()
@@ -118,6 +128,7 @@ class WorkerService:
     def _synchronize(self) -> None:
         """Raise unless this node may serve. The worker receives the result after all changes applied so far."""
         self._send_keys()
+        self._send_clock()
         if (refuse := self._parts.core.refuse) is not None:
             refuse()
 

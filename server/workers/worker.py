@@ -16,6 +16,7 @@ import msgspec
 import structlog
 
 import holdfast
+from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
@@ -92,7 +93,8 @@ class Worker:
     def __init__(self, link: Link, assignment: Assignment, runtime: Runtime) -> None:
         self._link = link
         self._assignment = assignment
-        self._runtime = runtime
+        clock = ClusterClock(runtime)
+        self._runtime = runtime = clock.runtime
         config = assignment.config
         self._metrics = Metrics(version=holdfast.__version__)
         usage = Usage.shared(memoryview(mmap.mmap(assignment.usage, 0)), assignment.number)
@@ -116,6 +118,7 @@ class Worker:
         self._dismissed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         link.handlers |= {
             "ping": self._ping,
+            "clock": clock.set_offset,
             "hints": self._adopt_hints,
             "reload_certificates": self._reload_certificates,
             "metrics": lambda: snapshot(self._metrics.families()),

@@ -123,6 +123,7 @@ def _state_value(cluster: AutopilotState) -> dict[str, object]:
             "last_contact_seconds": server.last_contact.total_seconds(),
             "last_index": server.last_index,
             "last_term": server.last_term,
+            "clock_skew_ms": server.clock_skew_ms,
         }
         for server in cluster.servers
     }
@@ -138,6 +139,7 @@ def _state_value(cluster: AutopilotState) -> dict[str, object]:
 def _state_text(cluster: AutopilotState) -> str:
     whole = {"Healthy": cluster.healthy, "Failure Tolerance": cluster.failure_tolerance, "Leader": cluster.leader}
     headings = ["Node", "Address", "Status", "Healthy", "Stable For", "Last Contact", "Last Term", "Last Index"]
+    headings.append("Clock Skew")
     rows: list[list[object]] = [
         [
             server.node_id,
@@ -148,6 +150,7 @@ def _state_text(cluster: AutopilotState) -> str:
             f"{server.last_contact.total_seconds():.1f}s ago",
             server.last_term,
             server.last_index,
+            "unknown" if server.clock_skew_ms is None else f"{server.clock_skew_ms / 1000:+.1f}s",
         ]
         for server in cluster.servers
     ]

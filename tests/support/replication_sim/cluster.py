@@ -48,6 +48,7 @@ _UNIX_TIME_S = 1_800_000_000.0
 _UNUSED_JOBS = (
     "certificate files",
     "standstill",
+    "clock",
     "disk",
     "certificates",
     "versions",

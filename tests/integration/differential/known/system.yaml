@@ -1,7 +1,8 @@
 - requests: ["* sys/health", GET sys/seal-status, GET sys/leader]
   fields: [version, build_date, echo_duration_ms, clock_skew_ms, replication_primary_canary_age_ms, active_time,
     performance_standby_last_remote_wal]
-  difference: The version is the API version followed by Holdfast's. Vault's build date and internal timers are omitted.
+  difference: The version is the API version followed by Holdfast's. Vault's build date and internal timers are omitted, except for the
+    clock skew in `sys/health`.
   reason: Holdfast has no equivalent values.
 - requests: [GET sys/seal-status, GET sys/leader, "* sys/generate-root/attempt", "* sys/rekey/init", GET sys/key-status]
   fields: [t, n, required, storage_type, ha_enabled, is_self, leader_address, leader_cluster_address, data.encryptions]

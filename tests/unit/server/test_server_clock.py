@@ -1,0 +1,134 @@
+"""A follower's estimate of the leader's clock."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from support.virtual_time import virtual
+
+from holdfast.cluster.clock import ClusterClock
+from holdfast.cluster.peer.calls import Handler
+from holdfast.cluster.runtime import Runtime
+from holdfast.proto.errors import Unavailable, Unimplemented
+from holdfast.server.clock_sync import REPORT_VALID_S, ClockSync
+
+SKEWS = st.integers(-100_000, 100_000)
+DELAYS = st.integers(0, 64).map(lambda steps: steps / 64)  # exact as floats
+
+
+@given(st.lists(st.tuples(SKEWS, DELAYS, DELAYS), min_size=1))
+def test_the_error_is_within_the_fastest_round_trip_whatever_the_own_clock_does(
+    readings: list[tuple[int, float, float]],
+) -> None:
+    now_s, skew_s, best_s = 1e6, 0, float("inf")
+    clock = ClusterClock(Runtime(wall_clock=lambda: now_s + skew_s, monotonic=lambda: now_s - 999))
+    for stepped_to_s, outward_s, back_s in readings:
+        skew_s, sent_s, leader_s = stepped_to_s, now_s - 999, now_s + outward_s
+        now_s += outward_s + back_s
+        clock.observe(leader_s, sent_s=sent_s, received_s=now_s - 999)
+        best_s = min(best_s, outward_s + back_s)
+        assert abs(clock.runtime.wall_clock() - now_s) <= best_s
+        assert abs(clock.skew_s - skew_s) <= best_s
+
+
+class Members:
+    """Nodes whose wall clocks are ahead by the given seconds, with a leader that the test chooses."""
+
+    def __init__(self, **ahead_s: float) -> None:
+        self.leader = ""
+        self.failure: Exception | None = None
+        self.handlers: dict[str, Handler] = {}
+        self.listeners: list[Callable[[Any], None]] = []
+        self.clocks: dict[str, ClusterClock] = {}
+        self.syncs: dict[str, ClockSync] = {}
+        time = asyncio.get_running_loop().time
+        for name, ahead in ahead_s.items():
+            self.clocks[name] = ClusterClock(Runtime(wall_clock=lambda ahead=ahead: time() + ahead, monotonic=time))
+            member: Any = Member(self, name)
+            self.syncs[name] = ClockSync(self.clocks[name], name, member, member)
+
+    def elect(self, name: str) -> None:
+        self.leader = name
+        for listener in self.listeners:
+            listener(None)
+
+    def ahead_s(self, name: str) -> int:
+        """Return how far the time that a node uses is from the true time."""
+        return round(self.clocks[name].now_s() - asyncio.get_running_loop().time())
+
+
+class Member:
+    """The parts of `Consensus` and `PeerCalls` that `ClockSync` uses."""
+
+    def __init__(self, members: Members, name: str) -> None:
+        self._members, self._name = members, name
+
+    def leader_id(self) -> str:
+        return self._members.leader
+
+    def leads(self) -> bool:
+        return self._members.leader == self._name
+
+    def on_role_change(self, listener: Callable[[Any], None]) -> None:
+        self._members.listeners.append(listener)
+
+    def serve(self, _call: str, handler: Handler) -> None:
+        self._members.handlers[self._name] = handler
+
+    async def call(self, node_id: str, _call: str, payload: bytes, *, timeout_s: float) -> bytes:
+        if self._members.failure is not None:
+            raise self._members.failure
+        return await self._members.handlers[node_id](self._name, payload)
+
+
+@virtual
+async def test_reads_wait_until_a_follower_has_had_a_leaders_time() -> None:
+    members = Members(a=0, b=-120, c=7)
+    follower = members.syncs["b"]
+    members.elect("a")
+    members.failure = Unavailable("no connection")
+    await follower.step()
+    with pytest.raises(Unavailable, match="leader's time"):
+        await follower.wait_until_set(5)
+    members.failure = None
+    await asyncio.gather(follower.wait_until_set(5), follower.step())
+    assert members.ahead_s("b") == 0
+
+    members.elect("c")
+    with pytest.raises(Unavailable):
+        await follower.wait_until_set(5)
+    members.failure = Unavailable("no connection")
+    await asyncio.gather(follower.wait_until_set(5), follower.step())
+    assert (members.ahead_s("b"), follower.skew_ms("b")) == (0, None)
+    members.failure = None
+    await follower.step()
+    assert (members.ahead_s("b"), follower.skew_ms("b")) == (7, -127_000)
+
+
+@virtual
+async def test_the_leader_uses_its_own_clock_and_shows_recent_reports() -> None:
+    members = Members(a=0, b=-120)
+    members.elect("a")
+    for _ in range(2):
+        await members.syncs["b"].step()
+    assert [members.syncs["a"].skew_ms(name) for name in "ab"] == [0, -120_000]
+    await asyncio.sleep(REPORT_VALID_S + 1)
+    assert members.syncs["a"].skew_ms("b") is None
+    members.elect("b")
+    await members.syncs["a"].step()
+    assert [members.ahead_s(name) for name in "ab"] == [-120, -120]
+
+
+@virtual
+async def test_a_follower_of_an_older_release_serves_with_its_own_clock() -> None:
+    members = Members(a=0, b=-120, old=0)
+    follower = members.syncs["b"]
+    members.elect("a")
+    await follower.step()
+    members.elect("old")
+    members.failure = Unimplemented("no such call")
+    await asyncio.gather(follower.wait_until_set(5), follower.step())
+    assert (members.ahead_s("b"), follower.skew_ms("b")) == (-120, None)
