@@ -112,7 +112,17 @@ class RetainedSecret:
 
     def _changed_at_primary(self, present: Secret, ours: Secret | None) -> bool:
         modified = _modified(present)
-        return self.retained.since_promotion(modified) or (ours is not None and modified > _modified(ours))
+        if self.retained.since_promotion(modified) or (ours is not None and modified > _modified(ours)):
+            return True
+        # After several promotions, the primary may have versions from a third cluster that are older than this fork.
+        return bool(present.id) and not all(self._had(present, number, ours) for number in present.stored_versions())
+
+    def _had(self, present: Secret, number: int, ours: Secret | None) -> bool:
+        """Return whether this cluster had a version of the primary's secret, or has deleted it."""
+        if ours is not None and ours.id == present.id and number in ours.versions:
+            return ours.versions[number].created == present.versions[number].created
+        entry = self.retained.entries.get(self.mount + records.version_data_key(present, number))
+        return entry is not None and entry.ciphertext is None
 
     async def _is_complete(self, view: StorageView, ours: Secret, present: Secret | None) -> bool:
         """Return whether every record that the unreplicated metadata refers to is available.

@@ -191,6 +191,24 @@ async def test_a_change_that_may_undo_one_at_the_primary_needs_force_and_a_secre
         await paris.ask("read", "sys/policies/acl/reader")
 
 
+@pytest.mark.parametrize("existed", [True, False])
+async def test_a_version_from_another_fork_is_not_replaced_although_it_predates_the_promotion(*, existed: bool) -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await put(london, "secret/x" if existed else "secret/other", "common")
+    await sites.promote()
+    paris.time = london.time
+    await put(paris, "secret/x", "another fork")
+    london.time += 5
+    sites.fork = replace(sites.fork, at_ms=int(london.time) * 1000)
+    await put(london, "secret/x", "unsent")
+
+    assert (await sites.listed())["secret/x"] == "write conflict"
+    await sites.unsent.apply("secret/x", force=True)
+    newest = 3 if existed else 2
+    assert [await get(paris, "secret/x", version=n) for n in (newest - 1, newest)] == ["another fork", "unsent"]
+
+
 async def test_certificates_that_either_cluster_revoked_stay_on_the_crl() -> None:
     sites = await Failover.start()
     london, paris = sites.london, sites.paris
