@@ -79,6 +79,9 @@ class _Unused:
     def start(self) -> None:
         pass
 
+    def on_reload(self, _listener: object) -> None:
+        pass
+
     stop = step = check = reload_if_changed = start
     available_bytes = 0
 
