@@ -118,6 +118,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),
         Extension("control-group/pending", unmatched="it lists only the caller's own requests and approvals"),
         Extension("diagnostics", {"read": ["read /sys/mounts", "read /sys/auth", _READ_POLICIES]}),
+        Extension("drill/end", unmatched=_NEW_FEATURE),
         Extension("feature-level", unmatched=_NEW_FEATURE),
         Extension("generate-root-token", unmatched=_KEY_SHARES),
         Extension("import", unmatched="an import needs a root token; a read only returns its phase"),
@@ -133,6 +134,10 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("replication/dr/primary/config", {"update": ["update /sys/replication/dr/primary/enable"]}),
         Extension("replication/dr/unsent/{path...}", {"read": ["read /sys/raw/{path...}"]}, named_by="unsent"),
         Extension("replication/dr/unsent", unmatched=_NEW_FEATURE),
+        Extension(
+            "replication/performance/secondary/promote-drill",
+            {"update": ["update /sys/replication/performance/secondary/promote"]},
+        ),
         Extension("replication/performance/secondary/promote-dry-run", unmatched=_NEW_FEATURE),
         Extension("replication/recipients", unmatched="policies do not apply to it"),
         Extension("rotate/keyring/config", _settings("/sys/rotate/config"), named_by="keyring"),

@@ -15,10 +15,11 @@ from typing import Any
 
 import pytest
 from support.postgres import postgres
+from support.released import install
 from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import errors
-from holdfast.client.replication import DR
+from holdfast.client.replication import DR, operation_token
 
 pytestmark = pytest.mark.slow
 
@@ -66,6 +67,13 @@ def write(running: Running, path: str, /, **data: object) -> Any:
 def read(running: Running, path: str) -> Any:
     with running.client() as client:
         return client.logical.read(path).data
+
+
+def follow(paris: Running, london: Running) -> None:
+    write(london, f"{DR}/primary/enable")
+    write(paris, f"{DR}/secondary/enable", token=write(london, f"{DR}/primary/secondary-token", id="paris")["token"])
+    paris.token = london.token
+    eventually(lambda: read(paris, f"{DR}/status")["whole"], "paris has a copy")
 
 
 def health(running: Running) -> dict[str, Any]:
@@ -154,11 +162,7 @@ def test_a_failover_drill_and_the_return_to_service(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as paris:
         write(london, "secret/data/myapp/db", data={"password": "from production"})
         terminal = Terminal(tmp_path, london=london, paris=paris)
-        write(london, f"{DR}/primary/enable")
-        token = write(london, f"{DR}/primary/secondary-token", id="paris")["token"]
-        write(paris, f"{DR}/secondary/enable", token=token)
-        paris.token = london.token
-        eventually(lambda: read(paris, f"{DR}/status")["whole"], "paris has a copy")
+        follow(paris, london)
 
         assert "from production" in terminal.run(block("failover"))
         assert read(paris, "sys/drill") == {"drill": True, "origin": "dr-promotion"}
@@ -170,10 +174,33 @@ def test_a_failover_drill_and_the_return_to_service(tmp_path: Path) -> None:
         assert read(london, "secret/data/myapp/db")["data"] == {"password": "from production"}
 
 
-def test_a_restore_without_drill_warns_that_the_original_may_be_running(tmp_path: Path) -> None:
+def test_a_restore_warns_without_drill_and_begins_one_over_http(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as oslo:
         shown = Terminal(tmp_path, london=london, oslo=oslo).run(
             "london operator raft snapshot save a.hfsnap; oslo operator raft snapshot restore -yes -force a.hfsnap"
         )
         assert "may still be running" in shown
         assert not oslo.seal_status(oslo.cluster.nodes[0]).drill
+
+        url = f"https://{london.cluster.nodes[0].api_address}/v1/sys/storage/raft/snapshot?drill=true"
+        request = urllib.request.Request(url, (tmp_path / "a.hfsnap").read_bytes(), {"X-Vault-Token": london.token})
+        context = ssl.create_default_context(cafile=london.cluster.ca_file)
+        urllib.request.urlopen(request, context=context, timeout=120).close()
+        assert read(london, "sys/drill") == {"drill": True, "origin": "restore"}
+
+
+def test_drills_beside_release_0_3_0(tmp_path: Path) -> None:
+    with running_cluster(1, lambda local: install(local.nodes[0], "0.3.0")) as london, running_cluster(1) as paris:
+        follow(paris, london)
+        with london.client() as client:
+            client.snapshots.save(tmp_path / "a.hfsnap")
+            with pytest.raises(errors.InvalidArgument):  # it must not restore the file without the drill
+                client.snapshots.restore(tmp_path / "a.hfsnap", drill=True)
+        write(london, f"{DR}/primary/revoke-secondary", id="paris")
+        eventually(lambda: read(paris, f"{DR}/status")["trouble"], "paris has lost its primary")
+        with paris.client() as client:
+            token = operation_token(client, paris.shares)
+        with pytest.raises(errors.FailedPrecondition, match="add force"):
+            write(paris, f"{DR}/secondary/promote-drill", dr_operation_token=token)
+        assert write(paris, f"{DR}/secondary/promote-drill", dr_operation_token=token, force=True)["drill"]
+        assert read(paris, "sys/feature-level")["level"] == 3
