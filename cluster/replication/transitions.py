@@ -131,6 +131,7 @@ class Transitions(Secondaries):
         mode: Mode = Mode.DR,
         upstream: ReplicationState | None = None,
         timeline: Timeline = (),
+        check_data: Callable[[], Awaitable[None]] | None = None,
     ) -> ReplicationState:
         """Become a secondary of the cluster `site`, whose data replaces this cluster's.
 
@@ -142,6 +143,7 @@ class Transitions(Secondaries):
         adopt_keys: returns the batch that adopts the primary's keys, given the current state.
         upstream: set if the primary is itself a performance secondary.
         timeline: the new primary's.
+        check_data: raises if this cluster's data may not be replaced. No write commits between it and the change.
         """
         async with self._promotion:
             if self._state_tracker.current is not None and self._state_tracker.following is None:
@@ -160,10 +162,14 @@ class Transitions(Secondaries):
                     divergence = self._divergence(part, known, timeline)
                     await self._retain_before_following(part, known, mode, divergence)
                     shared = divergence.shared
-            if adopt_keys is None or not keys_differ:
+            if check_data is None and not keys_differ:
                 return await self._follow(site, known, name, Batch(), mode, upstream, shared)
             # A write between the scan and the batch would be undone, or remain under keys that nobody has any more.
             async with self._raft.exclusive(timeout_s=COMMIT_S):
+                if check_data is not None:
+                    await check_data()
+                if adopt_keys is None or not keys_differ:
+                    return await self._follow(site, known, name, Batch(), mode, upstream, shared)
                 return await self._follow(site, known, name, await adopt_keys(), mode, upstream, ())
 
     def _divergence(self, part: ReplicationState, known: Sequence[Epoch], timeline: Timeline) -> Divergence:

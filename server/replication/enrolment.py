@@ -141,12 +141,19 @@ class Enrolment:
         return base64.b64encode(pending.request.public_key).decode()
 
     async def follow(
-        self, token: SecondaryToken, mode: Mode, address: str = "", *, required_epochs: tuple[str, ...] = ()
+        self,
+        token: SecondaryToken,
+        mode: Mode,
+        address: str = "",
+        *,
+        required_epochs: tuple[str, ...] = (),
+        check_data: Callable[[], Awaitable[None]] | None = None,
     ) -> ReplicationState:
         """Redeem the token, adopt the primary's keys and become its secondary.
 
         address: overrides the token's API addresses.
         required_epochs: if not empty, raise FailedPrecondition unless the primary has one of these epochs.
+        check_data: raises if this cluster's data may not be replaced (see `Transitions.follow`).
         """
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))
@@ -188,6 +195,7 @@ class Enrolment:
                 mode,
                 response.upstream,
                 response.timeline,
+                check_data,
             )
         except (OutcomeUnknown, Fatal):
             raise

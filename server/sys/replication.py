@@ -432,13 +432,18 @@ class ReplicationPaths:
             raise FailedPrecondition(
                 "replication is already enabled on this cluster: disable it first, or use update-primary"
             )
-        if ctx.data["confirm"] != site.name and await self._holds_secrets():
+        if ctx.data["confirm"] == site.name:
+            return await self._take(ctx, token, _mode(ctx))
+        await self._check_no_secrets()  # before the token is used, and again when the data is replaced
+        return await self._take(ctx, token, _mode(ctx), self._check_no_secrets)
+
+    async def _check_no_secrets(self) -> None:
+        if await self._holds_secrets():
             raise FailedPrecondition(
                 "this cluster holds secrets, which the primary's data will replace: save a snapshot first"
                 " (`holdfast operator raft snapshot save`), then set confirm to the name of this cluster,"
-                f" {site.name!r}"
+                f" {self._replication.site().name!r}"
             )
-        return await self._take(ctx, token, _mode(ctx))
 
     async def _holds_secrets(self) -> bool:
         if unsent.exists(self._raft.state):
@@ -457,10 +462,18 @@ class ReplicationPaths:
             return ()
         return tuple(epoch.id for epoch in following.epochs)
 
-    async def _take(self, ctx: ActionContext, token: SecondaryToken, mode: Mode) -> Response:
+    async def _take(
+        self,
+        ctx: ActionContext,
+        token: SecondaryToken,
+        mode: Mode,
+        check_data: Callable[[], Awaitable[None]] | None = None,
+    ) -> Response:
         required = () if ctx.data["confirm"] == self._replication.site().name else await self._epochs_of_secrets()
         address = ctx.data["primary_api_addr"]
-        replication_state = await self._enrolment.follow(token, mode, address, required_epochs=required)
+        replication_state = await self._enrolment.follow(
+            token, mode, address, required_epochs=required, check_data=check_data
+        )
         return self._changed("following", replication_state, mode)
 
     async def _public_key(self, ctx: ActionContext) -> Response:
