@@ -66,6 +66,7 @@ from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.side_effects import SideEffectRunner
+from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.pipeline.write_path import WritePath, refusal_error, run
 from holdfast.core.pipeline.write_retries import WriteRetries
 from holdfast.core.plugin import Caller, Engine, HandlerContext, StorageView
@@ -107,6 +108,7 @@ from holdfast.proto.errors import (
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch
 from holdfast.storage.cache import BUDGET_BYTES, RecordCache
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -252,6 +254,7 @@ class Core:
             limits=self._limits,
             check_disk_space=check_disk_space,
             deferral=Deferral(engines, self._gate),
+            unique_names=UniqueNames(engines),
             in_worker=main is not None,
         )
         self._shield = Shield(runtime.on_fatal)
@@ -713,7 +716,7 @@ class Core:
                 raise NoLeader("no leader is known: an election is in progress or quorum is lost; retry the request")
             else:
                 try:
-                    forwarding = self._forwarder.forward(leader_id, self._forwarded(call))
+                    forwarding = self._forwarder.forward(leader_id, await self._forwarded(call))
                     if call.request.node_retries and call.request.request_id is not None:
                         return await self._retries.until_leader_changes(leader_id, forwarding)
                     return await forwarding
@@ -746,8 +749,11 @@ class Core:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return status.role is Role.LEADER
 
-    def _forwarded(self, call: Call) -> Request:
-        return msgspec.structs.replace(call.request, forwarded_by=self._node_id, timeout_s=call.deadline.remaining_s())
+    async def _forwarded(self, call: Call) -> Request:
+        request = call.request
+        if request.unique_name and await self._committer.transaction().feature_level() < FeatureLevel.V0_4:
+            request = msgspec.structs.replace(request, unique_name=False)  # an older leader would reject the field
+        return msgspec.structs.replace(request, forwarded_by=self._node_id, timeout_s=call.deadline.remaining_s())
 
     # --- shared by reads and writes
 

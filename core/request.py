@@ -86,6 +86,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     headers: the HTTP headers that the audit log records (`http_settings.py`).
     leave: only verify the MFA codes or start the approval, without running the handler. Used for actions and streams,
         which are not writes themselves.
+    unique_name: reject the write if it would create a name that is stored in another letter case.
     prepared: set by the core for data with many values. It is not forwarded.
     authenticate_only: only verify the token, on this node. A gateway sends this, without data, before it parses a large
         body.
@@ -114,6 +115,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
     leave: bool = False
+    unique_name: bool = False
     prepared: PreparedData | None = None
     authenticate_only: bool = False
     node_retries: bool = False

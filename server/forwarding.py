@@ -55,6 +55,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
     leave: bool = False
+    unique_name: bool = False
     unverified: bool = False
     """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
 

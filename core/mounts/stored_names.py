@@ -34,6 +34,9 @@ REQUESTS_MAX = 8
 NAME_TAKEN = {"kind": "name_taken"}
 """The error details for a creation whose name is stored in a spelling that the caller may not write."""
 
+OTHER_SPELLING = {"kind": "other_spelling"}
+"""The error details for a write with `Request.unique_name` whose name is stored in another letter case."""
+
 _FIELDS = {
     "requests": Texts(
         'Requests for one object, each an operation and a path, such as "read secret/data/dbpassword". Use the'

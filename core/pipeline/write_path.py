@@ -29,6 +29,7 @@ from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
 from holdfast.core.pipeline.side_effects import SideEffectRunner
+from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.plugin import LoginRefused
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import (
@@ -77,6 +78,7 @@ class WritePath:
         limits: Limits,
         check_disk_space: Callable[[], None],
         deferral: Deferral,
+        unique_names: UniqueNames,
         in_worker: bool = False,
     ) -> None:
         self._in_worker = in_worker
@@ -88,6 +90,7 @@ class WritePath:
         self._runtime = runtime
         self._check_disk_space = check_disk_space
         self._deferral = deferral
+        self._unique_names = unique_names
         self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
         self.secondary = SecondaryWrites(admission, committer, runtime=runtime, limits=limits)
         self._failed_logins = FailedLogins()
@@ -234,6 +237,8 @@ class WritePath:
         """Authenticate, route and authorize a request. Also return the key of the lock it needs, or "" for none."""
         admitted = await self._admission.admit(call, txn)
         route, in_turn = admitted.route, admitted.route.spec.in_turn
+        if call.request.unique_name:
+            return admitted, self._unique_names.lock_key(route)
         if isinstance(in_turn, bool):
             return admitted, route.object_key if in_turn else ""
         object_name = await in_turn(admitted.context, view_of(txn, route))
@@ -298,6 +303,8 @@ class WritePath:
         check_use_left(call, admitted.known)
         txn.check_listings(checked=admitted.context.operation.writes or admitted.route.spec.writes)
         try:
+            if call.request.unique_name:
+                await self._unique_names.check(txn, admitted.route, in_worker=self._in_worker)
             result, effective = await run(txn, admitted), admitted
             if self._in_worker and (result.login or result.lease or result.act or result.resume):
                 raise HandOver

@@ -2,7 +2,8 @@
 
 A request first uses the name as given, so an exact match wins and costs nothing extra. If that fails, core finds the
 stored name (`core/mounts/stored_names.py`), and the request is repeated and authorized with that name. A request that
-may create an object finds the stored name first, because it would not fail.
+may create an object finds the stored name first, because it would not fail. Its write checks again, and if another
+spelling was created in between, both steps are repeated.
 """
 
 from __future__ import annotations
@@ -11,10 +12,10 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from holdfast.core.mounts.stored_names import NAME_TAKEN, REQUESTS_MAX, STORED_NAME_PATH
+from holdfast.core.mounts.stored_names import NAME_TAKEN, OTHER_SPELLING, REQUESTS_MAX, STORED_NAME_PATH
 from holdfast.core.request import Operation
 from holdfast.gateways.azure.vault import AzureResponse, Vault
-from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 
 async def serve_in_any_case(vault: Vault, serve: Callable[[Vault], Awaitable[AzureResponse]]) -> AzureResponse:
@@ -23,9 +24,13 @@ async def serve_in_any_case(vault: Vault, serve: Callable[[Vault], Awaitable[Azu
     index = 2 if path[:2] == ("certificates", "issuers") else 1
     if len(path) <= index or not path[index]:
         return await serve(vault)
-    if requests := _creating_requests(vault):
-        await _use_stored_name(vault, index, requests)
-        return await serve(vault)
+    if _creating_requests(vault):
+        try:
+            return await _create(vault, index, serve)
+        except AlreadyExists as error:
+            if error.details != OTHER_SPELLING:
+                raise
+        return await _create(vault, index, serve)
     try:
         return await serve(vault)
     except (NotFound, PermissionDenied, InvalidArgument) as error:
@@ -38,6 +43,13 @@ async def serve_in_any_case(vault: Vault, serve: Callable[[Vault], Awaitable[Azu
         is_renamed = False
     if not is_renamed:
         raise failure
+    return await serve(vault)
+
+
+async def _create(vault: Vault, index: int, serve: Callable[[Vault], Awaitable[AzureResponse]]) -> AzureResponse:
+    """Serve a request that may create an object, with the stored spelling of its name if there is one."""
+    if await _use_stored_name(vault, index, _creating_requests(vault)) is not None:
+        vault.creates = _creating_requests(vault)[0].removeprefix("create ")
     return await serve(vault)
 
 
@@ -62,8 +74,10 @@ def _creating_requests(vault: Vault) -> Sequence[str]:
             return ()
 
 
-async def _use_stored_name(vault: Vault, index: int, requests: Sequence[str]) -> bool:
-    """Replace the name at `index` of the request's path by its stored spelling. Return whether the two differ."""
+async def _use_stored_name(vault: Vault, index: int, requests: Sequence[str]) -> bool | None:
+    """Replace the name at `index` of the request's path by its stored spelling. Return whether the two differ, or None
+    if names are case-sensitive for this client.
+    """
     if not requests:
         return False
     path = vault.asked.path
@@ -72,7 +86,7 @@ async def _use_stored_name(vault: Vault, index: int, requests: Sequence[str]) ->
     except PermissionDenied as error:
         if error.details == NAME_TAKEN:
             raise
-        return False  # a network rule on sys/ must not block the requests that it does not cover
+        return None  # a network rule on sys/ must not block the requests that it does not cover
     stored = response["name"]
     if stored.lower() != path[index].lower():
         return False

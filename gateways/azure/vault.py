@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+import msgspec
+
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.gateways.azure.config import AzureConfig
@@ -44,6 +46,8 @@ class Vault:
         """The mount's recovery settings, from the last response that had them."""
         self.sent: list[tuple[Operation, str]] = []
         """The operation and path of each request to core so far."""
+        self.creates = ""
+        """The core path whose write must not create a second spelling of a stored name."""
 
     async def send(self, operation: Operation, path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         """Send a request to core, omitting parameters that are None. Raises as `Core.handle`."""
@@ -51,7 +55,10 @@ class Vault:
         # In an unversioned mount, these paths would name secrets.
         needs = VERSIONED_SECRETS if path.startswith(f"{self.places.secrets}/") else ""
         self.sent.append((operation, path))
-        result = data_of(await self._handle(request_of(self._call, operation, path, parameters, needs=needs)))
+        request = request_of(self._call, operation, path, parameters, needs=needs)
+        if operation.writes and path == self.creates:
+            request = msgspec.structs.replace(request, unique_name=True)
+        result = data_of(await self._handle(request))
         self.recovery = result.get("recovery", self.recovery)
         return result
 

@@ -1,5 +1,6 @@
 """Names in the Azure API: letter case, key operations without a version, and certificate subjects."""
 
+import asyncio
 import base64
 import json
 from typing import Any
@@ -247,3 +248,28 @@ async def test_certificate_subjects(subject: str, expected: str | None) -> None:
     if expected:
         der = base64.b64decode((await azure.ok("GET", "/certificates/web"))["cer"])
         assert x509.load_der_x509_certificate(der).subject.rfc4514_string() == expected
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "folder"),
+    [
+        ("PUT", "/secrets/{}", {"value": "v"}, "secret/metadata/"),
+        ("POST", "/keys/{}/create", EC_KEY, "transit/keys/"),
+        ("POST", "/certificates/{}/create", certificate(), "pki/managed/certificates/"),
+        ("PUT", "/certificates/issuers/{}", {"provider": "Self"}, "pki/managed/issuers/"),
+    ],
+    ids=["secret", "key", "certificate", "issuer"],
+)
+async def test_concurrent_creations_store_one_spelling(method: str, path: str, body: Any, folder: str) -> None:
+    azure = await new_vault()
+    azure.node.consensus.commit_turns = 50
+    await asyncio.gather(*(azure.ok(method, path.format(name), body) for name in ("Db", "dB", "DB")))
+    assert len((await azure.node.ask("list", folder))["keys"]) == 1
+
+
+async def test_concurrent_creations_of_different_names_do_not_conflict() -> None:
+    azure = await new_vault()
+    consensus = azure.node.consensus
+    consensus.commit_turns, before = 50, len(consensus.proposed)
+    await asyncio.gather(*(azure.ok("PUT", f"/secrets/Name{number}", {"value": "v"}) for number in range(10)))
+    assert len(consensus.proposed) - before == consensus.most_at_once == 10
