@@ -15,7 +15,7 @@ from support.virtual_time import virtual
 from support.worker_rig import WorkerRig, worker_rig
 
 from holdfast.client.cli.audit_chain import Chains
-from holdfast.cluster.raft.consensus import Role
+from holdfast.cluster.raft.consensus import Applied, Conflicted, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.clock import elapsed_s
 from holdfast.core.plugin import Operation
@@ -26,6 +26,7 @@ from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import (
+    AlreadyExists,
     AuditFailed,
     NoLeader,
     NoSpace,
@@ -43,6 +44,7 @@ from holdfast.server.workers.metrics import WorkerMetrics, snapshot
 from holdfast.server.workers.routes import ROUTES, worker_engines
 from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.batch import Batch, Precondition, Put
+from holdfast.storage.transaction import Transaction
 
 SECRET = "secret/data/db"
 
@@ -455,3 +457,23 @@ def test_metrics_are_summed_and_keep_the_counts_of_exited_workers() -> None:
         assert 'holdfast_requests_total{method="shared",outcome="OK"} 3.0' in lines
         assert 'holdfast_request_seconds_count{method="own"} 2.0' in lines
         assert 'holdfast_requests_shed_total{lane="lane"} 2.0' in lines
+
+
+async def test_the_listings_in_the_batch_of_a_worker_are_checked() -> None:
+    async with worker_rig() as rig:
+        main = rig.workers[0].core.main
+        txn = Transaction(rig.workers[0].core._consensus, main.barrier())
+        txn.check_listings()
+        await txn.list("shared/folder")
+        txn.put("shared/folder/a", b"")
+        assert isinstance(await main.commit(txn.batch(), "", 10), Applied)
+        assert isinstance(await main.commit(txn.batch(), "", 10), Conflicted)
+
+
+async def test_a_worker_hands_over_the_creation_of_a_name_that_must_be_unique() -> None:
+    async with worker_rig() as rig:
+        for number in range(2):
+            await rig.workers[0].ask("update", SECRET, value(number), unique_name=True)
+        assert [request.unique_name for request in rig.handed_over] == [True]
+        with pytest.raises(AlreadyExists, match="another letter case"):
+            await rig.workers[0].ask("update", "secret/data/DB", value(1), unique_name=True)
