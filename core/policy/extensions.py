@@ -138,6 +138,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
             "replication/performance/secondary/promote-drill",
             {"update": ["update /sys/replication/performance/secondary/promote"]},
         ),
+        Extension("replication/performance/secondary/cancel-promotion", unmatched=_NEW_FEATURE),
         Extension("replication/performance/secondary/promote-dry-run", unmatched=_NEW_FEATURE),
         Extension("replication/recipients", unmatched="policies do not apply to it"),
         Extension("rotate/keyring/config", _settings("/sys/rotate/config"), named_by="keyring"),

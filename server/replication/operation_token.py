@@ -2,7 +2,7 @@
 
 It depends on nothing that may have failed. Its hash is one of the cluster's own records, which a fenced primary and a
 secondary can write, and its use is recorded in a local file. It is not a token of the token store, so it authorizes
-only the actions that are declared with `OperationTokens.act`. None of those may return a secret or send data elsewhere.
+only the actions that are declared with `OperationTokens.act`. None of those may return a secret or add a secondary.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class OperationTokens:
         txn.delete(PATH)
 
     async def _run_recorded(self, run: Run, ctx: ActionContext) -> Response:
-        token, request = ctx.data[OPERATION_TOKEN], ctx.request
+        token, request = ctx.data[OPERATION_TOKEN].strip(), ctx.request
         await self._check(token)
         use = {"token_id": _id(token), "request_id": request.id, "path": request.path}
         parameters = {

@@ -92,5 +92,7 @@ def test_a_performance_secondary_whose_first_copy_cannot_end_is_operated_with_an
         write(rome, f"{DR}/secondary/update-primary", token=invite(london, "rome"), **authorized)
         wait_following(rome)
         assert read(rome, "secret/data/x")["data"] == {"a": "1"}
+        with rome.client() as client:  # the first token ended when rome adopted other keys
+            authorized = {"dr_operation_token": operation_token(client, rome.shares)}
         with pytest.raises(errors.FailedPrecondition, match="use the paths under"):
             write(rome, f"{DR}/secondary/promote", **authorized)

@@ -13,11 +13,13 @@ from support.running import Running, eventually, own_cluster, running_cluster
 from holdfast.client import errors
 from holdfast.client.replication import promote
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/operations/replication.md").read_text()
+PAGES = Path(__file__).resolve().parents[2] / "docs/operations"
+PAGE = (PAGES / "replication.md").read_text()
 
 
-def blocks(name: str) -> str:
-    found = re.findall(rf"<!-- try: {name} -->\n```sh\n(.*?)```", PAGE, re.DOTALL)
+def blocks(name: str, page: str = "replication") -> str:
+    text = (PAGES / f"{page}.md").read_text()
+    found = re.findall(rf"<!-- try: {name} -->\n *```sh\n(.*?) *```", text, re.DOTALL)
     assert found
     return "\n".join(found)
 
@@ -152,8 +154,10 @@ def test_a_secondary_is_promoted_by_the_commands_of_the_page_and_the_old_primary
     both: tuple[Running, Running], paste: Callable[[str], str]
 ) -> None:
     london, paris = both
-    begin, failover = blocks("replication").split("otp=", 1)
-    begin = begin.replace(" > paris-token.txt", " | fold -w 70 > paris-token.txt")  # as mail and terminals do
+    failover = blocks("setup", "operation-token") + blocks("(?:check|promote)", "failover")
+    begin = blocks("replication").replace(
+        " > paris-token.txt", " | fold -w 70 > paris-token.txt"
+    )  # as mail and terminals do
     with london.client() as client:
         client.kv.put("myapp/db", {"password": "1"})
         assert "secondary" in paste(begin)
@@ -167,7 +171,7 @@ def test_a_secondary_is_promoted_by_the_commands_of_the_page_and_the_old_primary
         client.kv.get("myapp/db")
     with paris.cluster.client(token=london.token) as client:
         assert client.sys.health().state == "dr_secondary"
-        assert "Records Checked" in paste("otp=" + failover)
+        assert "Records Checked" in paste(failover)
         assert client.kv.get("myapp/db").data == {"password": "2"}
         client.kv.put("myapp/db", {"password": "3"})
         eventually(lambda: status(london)["mode"] == "secondary" and status(london)["whole"], "london follows")

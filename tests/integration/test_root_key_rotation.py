@@ -1,15 +1,18 @@
 """A secondary is revoked and the root key rotated, on real nodes, with the commands of docs/operations/keys.md."""
 
+import re
+import sys
 from pathlib import Path
 
 import pyrage
 import pytest
-from support.command import Holdfast
+from support.command import Holdfast, commands
 from support.fork_server import patient
 from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.key_results import NewShares
+from holdfast.client.local import LocalCluster
 
 pytestmark = pytest.mark.slow
 
@@ -91,6 +94,45 @@ def test_a_revoked_secondary_has_no_authority_and_the_others_survive_a_root_key_
             client.logical.write(f"{PERFORMANCE}/secondary/update-primary", {"token": token})
         eventually(lambda: write(london, "secret/data/again", data={"a": "3"}), "london accepts writes")
         assert eventually(lambda: read_secret(oslo, "again"), "oslo follows with a new token") == {"a": "3"}
+
+
+DIES_BEFORE_THE_HANDOVER = """
+import os
+from holdfast.cluster.seal.root_rotation import RootRotation
+from holdfast.server.main import main
+RootRotation.finish = lambda _self: os._exit(9)
+main()
+"""
+
+
+def test_the_new_keys_recover_a_cluster_whose_leader_died_before_the_handover(tmp_path: Path) -> None:
+    def prepare(cluster: LocalCluster) -> None:
+        for node in cluster.nodes:
+            node.daemon = [sys.executable, "-c", DIES_BEFORE_THE_HANDOVER]
+
+    page = (Path(__file__).resolve().parents[2] / "docs/operations/keys.md").read_text()
+    [command] = re.findall(r"<!-- try: handover -->\n```sh\nholdfast (.*)\n```", page)
+    with running_cluster(3, prepare) as running, running.client(timeout_s=60) as client:
+        write(running, "secret/data/before", data={"a": "1"})
+        nonce = client.keys.rekey_init(shares=1, threshold=1, rotate_root_key=True).nonce
+        responses = (client.keys.rekey_update(share, nonce) for share in 3 * list(running.shares))
+        made = next(response for response in responses if isinstance(response, NewShares))
+        with running.client(max_retries=0) as once, pytest.raises(errors.HoldfastError):
+            once.keys.rekey_verify(made.shares[0], made.verification_nonce)
+        [dead] = eventually(lambda: [node for node in running.cluster.nodes if not node.running], "the leader dies")
+        others = [node for node in running.cluster.nodes if node is not dead]
+        eventually(lambda: all(running.seal_status(node).sealed for node in others), "the others seal")
+        eventually(running.cluster.leader, "the sealed nodes elect a leader")
+
+        settings = {"HOLDFAST_ADDR": others[0].api_address, "HOLDFAST_CACERT": str(running.cluster.ca_file)}
+        holdfast = commands(settings, tmp_path)
+        holdfast(command, stdin=made.shares[0], code=2)
+        assert [running.seal_status(node).sealed for node in others] == [False, False]
+        eventually(lambda: write(running, "secret/data/after", data={"a": "2"}), "the cluster serves")
+        running.shares = made.shares
+        running.restart([dead])
+        with running.client(dead.api_address) as returned:
+            assert eventually(lambda: returned.kv.get("before"), "the old leader serves").data == {"a": "1"}
 
 
 def test_an_unseal_provider_opens_the_rotated_root_key(tmp_path: Path) -> None:

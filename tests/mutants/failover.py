@@ -37,4 +37,43 @@ MUTANTS = (
         "",
         ("tests/unit/replication/test_replication_fencing.py::test_periodic_work_ends_before_a_promotion_does",),
     ),
+    Mutant(
+        "operation_token_is_not_verified",
+        "anyone can lift a fence or promote a secondary",
+        "server/replication/operation_token.py",
+        "        await self._check(token)\n",
+        "",
+        (
+            (
+                "tests/unit/replication/test_operation_token.py::"
+                "test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret"
+            ),
+        ),
+    ),
+    Mutant(
+        "leadership_moves_to_a_node_that_cannot_audit",
+        "the leader changes faster than the key holders can generate an operation token",
+        "server/audit.py",
+        'return b"yes" if await self.can_audit() else b""',
+        'return b"yes"',
+        (
+            (
+                "tests/integration/test_failover.py::"
+                "test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_lost"
+            ),
+        ),
+    ),
+    Mutant(
+        "last_step_of_a_promotion_is_not_reevaluated",
+        "a promotion fails because the leader stores a report at the same time",
+        "cluster/replication/transitions.py",
+        "    @reevaluated\n    async def _become_primary",
+        "    async def _become_primary",
+        (
+            (
+                "tests/unit/replication/test_promotion_in_progress.py::"
+                "test_a_report_that_is_stored_just_before_a_write_of_a_promotion_does_not_fail_it"
+            ),
+        ),
+    ),
 )

@@ -41,7 +41,7 @@ ACCEPTING_ROUTES = {
     "sys/recovery/audit/x",
     "sys/recovery/revoke-token",
 }
-"""Every route that an operation token authorizes. Add one only if it returns no secret and sends no data elsewhere."""
+"""Every route that an operation token authorizes. Add one only if it returns no secret and adds no secondary."""
 
 
 async def fence(london: Site, paris: Site) -> None:

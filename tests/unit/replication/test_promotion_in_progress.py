@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
+from holdfast.client import replication
 from holdfast.proto.errors import AuditFailed, FailedPrecondition, NoLeader, OutcomeUnknown, Unavailable
 from holdfast.server.replication.readiness import CANNOT_AUDIT
 
@@ -62,6 +63,29 @@ def test_cancelling_a_promotion_lifts_the_fence_and_a_later_promotion_waits_in_f
         assert (await paris.recover(f"{base}/secondary/promote")).data["promotion"]["wait_seconds"] > 30
 
     run_sites(test)
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_the_client_polls_until_the_promotion_ends_and_fails_if_it_was_cancelled(is_cancelled: bool) -> None:
+    responses = []
+
+    async def test(london: Site, paris: Site) -> None:
+        await follow_with_fence(paris, london, 30)
+        await paris.recover(PROMOTE)
+        for step in range(5):
+            responses.append(await paris.cluster.request("read", "sys/replication/status"))
+            if is_cancelled and step == 1:
+                await paris.recover(f"{DR}/secondary/cancel-promotion")
+            await asyncio.sleep(10)
+
+    run_sites(test)
+    client = mock.Mock(**{"logical.read.side_effect": responses})
+    with mock.patch.object(replication, "POLL_S", 0):
+        if is_cancelled:
+            with pytest.raises(FailedPrecondition, match="remains a secondary"):
+                replication.finish_promotion(client, responses[0].data["dr"])
+        else:
+            assert replication.finish_promotion(client, responses[0].data["dr"])["mode"] == "primary"
 
 
 def test_a_request_that_waits_for_a_promotion_fails_when_it_is_cancelled() -> None:
