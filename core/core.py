@@ -57,6 +57,7 @@ from holdfast.core.pipeline import idempotency, request_data
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, Forwarder, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.committer import REJECTED, Committer
+from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.deferral import Deferral
@@ -371,6 +372,11 @@ class Core:
         if not status.ready:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self._commit(call)
+
+    @property
+    def write_queues(self) -> RecordQueues:
+        """The queues of contended records and folders, which the batches of performance secondaries also observe."""
+        return self._committer.queues
 
     async def commit_for_worker(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
         """Propose a batch that a worker process evaluated. Raises Sealed and the errors of `Consensus.propose`.

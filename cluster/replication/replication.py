@@ -38,7 +38,7 @@ from holdfast.cluster.replication.records import (
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.cluster.replication.reporter import Reporter
 from holdfast.cluster.replication.revocation_notice import RevocationNotices
-from holdfast.cluster.replication.shared_writes import SharedWrites, split
+from holdfast.cluster.replication.shared_writes import FolderQueues, SharedWrites, split
 from holdfast.cluster.replication.source import Source
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.timeline_writer import TimelineWriter
@@ -118,6 +118,7 @@ class Replication:
             network.serve_remote(name, handler)
         network.serve_remote(wire.SUPERSEDE, self._superseded)
         network.serve_remote(wire.PROPOSE, self._propose)
+        self.folder_queues: FolderQueues | None = None
         self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
         """A callback that updates the paths filters for a batch, such as one that creates a namespace.
 
@@ -392,9 +393,15 @@ class Replication:
         batch, own = split(request.batch)
         if extent.first != FIRST_KEYS[Mode.PERFORMANCE] or own.puts or own.deletes or batch.replicated:
             raise FailedPrecondition("this secondary may not write these records: send the request to the primary")
+        queues, timeout_s = self.folder_queues, request.timeout_ms / 1000
+        if queues is not None:
+            await queues.wait_for_folders(request.secondary, batch, timeout_s)
+            extent = self.source.check(request, caller)  # it may have been revoked during the wait
         batch = await self._enforce_filter(request, batch, extent)
         self.check(batch)
-        outcome = await self._raft.propose(batch, timeout_s=request.timeout_ms / 1000)
+        outcome = await self._raft.propose(batch, timeout_s=timeout_s)
+        if queues is not None:
+            queues.note_outcome(request.secondary, batch, outcome)
         revision = self._raft.state.last_revision
         if isinstance(outcome, Applied):
             return wire.encode(wire.Proposed(outcome.revision, applied=outcome.revision))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+from typing import Protocol
 
 import msgspec
 
@@ -31,6 +32,18 @@ PAUSE_S = 0.1
 
 LAG_MAX_S = 5.0
 """When this secondary lags behind its primary by more seconds than this, the primary counts as unreachable."""
+
+
+class FolderQueues(Protocol):
+    """Keeps writes that list a busy folder from starving, at the primary's leader (`core/pipeline/contention.py`)."""
+
+    async def wait_for_folders(self, secondary: str, batch: Batch, timeout_s: float) -> None:
+        """Wait until a secondary's batch writes below no folder that is reserved for another write."""
+        ...
+
+    def note_outcome(self, secondary: str, batch: Batch, outcome: Outcome) -> None:
+        """Reserve or release the folders that a secondary's batch has listed."""
+        ...
 
 
 def split(batch: Batch) -> tuple[Batch, Batch]:

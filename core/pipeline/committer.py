@@ -78,7 +78,7 @@ class Committer:
         self._cache = cache
         self._runtime = runtime
         self._limits = limits
-        self._queues = RecordQueues(limits)
+        self.queues = RecordQueues(limits)
 
     def transaction(self) -> Transaction:
         """Begin a transaction on the local state. Raises Sealed."""
@@ -161,7 +161,7 @@ class Committer:
                     return result
                 await self._wait_to_retry(call, attempt + 1, result)
         finally:
-            self._queues.leave(call)
+            self.queues.leave(call)
         raise Conflict(
             "the write kept conflicting with concurrent writes: retry, or reduce concurrent writes to this object"
         )
@@ -173,9 +173,9 @@ class Committer:
         if contended is None:
             queued = False
         elif contended.folders:
-            queued = await self._queues.reserve(call, contended.key, contended.folders)
+            queued = await self.queues.reserve(call, contended.key, contended.folders)
         else:
-            queued = await self._queues.join(call, contended.key)
+            queued = await self.queues.join(call, contended.key)
         if not queued:
             await self.pause(call, attempt)
 
@@ -207,8 +207,8 @@ class Committer:
             if recorder is not None and await self._consensus.duplicate_of(recorder.key) is not None:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
             raise
-        if self._queues.has_reservations:
-            for released in self._queues.reservations_against(call, txn.savepoint().written):
+        if self.queues.has_reservations:
+            for released in self.queues.reservations_against(call, txn.savepoint().written):
                 await released.wait()
         self._gate()
         # A side effect's response is recorded after it has run, and an approved action has its own deduplication.
@@ -220,7 +220,7 @@ class Committer:
             return None  # a cached record changed during evaluation
         settled_at = self._consensus.settled(relied_on)
         batch = txn.batch(record, settled=settled_at is not None)
-        if (key := self._queues.contended_key(call, batch)) is not None:
+        if (key := self.queues.contended_key(call, batch)) is not None:
             return _Contended(key)
         match await self._propose(call, batch if recorder is None else recorder.fit(batch), settled_at):
             case Applied():
@@ -271,9 +271,9 @@ class Committer:
 
     async def propose_for_worker(self, batch: Batch, timeout_s: float) -> Outcome:
         """Propose a worker process's batch, unless it would overtake requests that are queued for a record."""
-        if self._queues.contended_key(None, batch) is not None:
+        if self.queues.contended_key(None, batch) is not None:
             return REJECTED
-        if self._queues.has_reservations and self._queues.reservations_against(None, batch.written):
+        if self.queues.has_reservations and self.queues.reservations_against(None, batch.written):
             return REJECTED
         try:
             return await self._consensus.propose(batch, timeout_s=timeout_s)

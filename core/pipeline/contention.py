@@ -12,13 +12,18 @@ queue, which would serialize the writes to a busy folder for as long as they kee
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Hashable, Iterable
 from typing import NamedTuple
 
+from holdfast.cluster.raft.consensus import Conflicted, Outcome
 from holdfast.core.pipeline.call import Call, Limits
 from holdfast.core.pipeline.locks import KeyedLocks
+from holdfast.proto.errors import Overloaded
 from holdfast.storage.batch import Batch
 from holdfast.storage.keys import ancestors_of
+
+SECONDARY_RETRY_S = 2.0
+"""How long folders stay reserved for the next attempt of a performance secondary, which may never come."""
 
 
 class _Reservation(NamedTuple):
@@ -32,19 +37,19 @@ class RecordQueues:
     def __init__(self, limits: Limits) -> None:
         self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.in_flight_max)
         self._holders: dict[Call, bytes] = {}
-        self._reservations: dict[Call, _Reservation] = {}
+        self._reservations: dict[Hashable, _Reservation] = {}
 
     @property
     def has_reservations(self) -> bool:
         """Whether any request has reserved folders."""
         return bool(self._reservations)
 
-    def reservations_against(self, call: Call | None, written: Collection[bytes]) -> list[asyncio.Event]:
+    def reservations_against(self, owner: Hashable, written: Collection[bytes]) -> list[asyncio.Event]:
         """Return the releases that a request must wait for before it writes these keys.
 
         A request with a reservation waits for nothing, so requests cannot deadlock.
         """
-        if call in self._reservations:
+        if owner in self._reservations:
             return []
         return [
             released
@@ -87,7 +92,45 @@ class RecordQueues:
 
     def leave(self, call: Call) -> None:
         """Release the request's lock and its reservation, if it has them."""
-        if self._reservations and (reservation := self._reservations.pop(call, None)) is not None:
-            reservation.released.set()
+        if self._reservations:
+            self._release(call)
         if (key := self._holders.pop(call, None)) is not None:
             self._locks.release(key.hex())
+
+    async def wait_for_folders(self, secondary: str, batch: Batch, timeout_s: float) -> None:
+        """Hold back a performance secondary's batch while it writes below reserved folders. Raises Overloaded."""
+        try:
+            async with asyncio.timeout(timeout_s):
+                for released in self.reservations_against(_owner(secondary, batch), batch.written):
+                    await released.wait()
+        except TimeoutError:
+            raise Overloaded("the folder is reserved for another write, and nothing was changed: retry") from None
+
+    def note_outcome(self, secondary: str, batch: Batch, outcome: Outcome) -> None:
+        """Reserve the folders of a secondary's batch when it loses its second conflict on a listing in a row.
+
+        The first conflict reserves nothing, because its usual cause is a copy that lags.
+        """
+        if not batch.ranges:
+            return
+        owner, folders = _owner(secondary, batch), {listed.prefix for listed in batch.ranges}
+        if not isinstance(outcome, Conflicted):
+            self._release(owner)
+        elif outcome.key in folders:
+            is_repeated = owner in self._reservations
+            self._release(owner)
+            reservation = self._reservations[owner] = _Reservation(folders if is_repeated else set(), asyncio.Event())
+            asyncio.get_running_loop().call_later(SECONDARY_RETRY_S, self._expire, owner, reservation)
+
+    def _expire(self, owner: Hashable, reservation: _Reservation) -> None:
+        if self._reservations.get(owner) is reservation:
+            self._release(owner)
+
+    def _release(self, owner: Hashable) -> None:
+        if (reservation := self._reservations.pop(owner, None)) is not None:
+            reservation.released.set()
+
+
+def _owner(secondary: str, batch: Batch) -> Hashable:
+    """Identify the attempts of a secondary's write by the first folder that they list."""
+    return secondary, batch.ranges[0].prefix if batch.ranges else b""

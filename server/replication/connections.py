@@ -20,6 +20,7 @@ def connect_core(replication: Replication, proposing: InstrumentedConsensus, cor
     if serving_secondary:
         proposing.propose_remotely = shared_writes.propose
     proposing.find_duplicate = None if state_tracker.current is None else shared_writes.duplicate_of
+    replication.folder_queues = core.write_queues
     core.secondary.primary = shared_writes if serving_secondary else None
 
 

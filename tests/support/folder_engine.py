@@ -14,12 +14,13 @@ class FolderEngine:
     type = "folder"
     help = "Items in a folder."
 
-    def __init__(self, *, limit: int = 100, turns: int = 0) -> None:
+    def __init__(self, *, limit: int = 100, turns: int = 0, delay_s: float = 0) -> None:
         self._limit = limit
         self._turns = turns
+        self._delay_s = delay_s
         self.has_listed = False
         self.evaluations = 0
-        """How often `total` was evaluated. Each evaluation takes `turns` iterations of the event loop."""
+        """How often `total` was evaluated. Each evaluation sleeps `turns` times for `delay_s`."""
 
     def paths(self) -> Sequence[PathSpec]:
         handlers = {"add/{name}": self._add, "limited/{name}": self._limited, "total": self._total}
@@ -43,7 +44,7 @@ class FolderEngine:
         total = len(await all_names(view, "item"))
         self.has_listed = True
         for _ in range(self._turns):
-            await asyncio.sleep(0)
+            await asyncio.sleep(self._delay_s)
         view.put("total", b"%d" % total)
         return Response(data={"total": total})
 

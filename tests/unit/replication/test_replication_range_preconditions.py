@@ -1,5 +1,6 @@
 """The primary checks the listings of a performance secondary's write."""
 
+import asyncio
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Conflicted
 from holdfast.cluster.replication import wire
+from holdfast.core.pipeline.contention import SECONDARY_RETRY_S
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.replication.filter_rules import load_layout
 from holdfast.storage.batch import Batch
@@ -88,3 +90,32 @@ async def test_a_listing_of_filtered_data_is_rejected() -> None:
                 await secondary.consensus.propose((await listing(secondary, folder)).batch(), timeout_s=10)
         outcome = await secondary.consensus.propose((await listing(secondary, sent)).batch(), timeout_s=10)
         assert not isinstance(outcome, Conflicted)
+
+
+@pytest.mark.parametrize("lists_at", ["primary", "secondary"])
+@virtual
+async def test_a_listing_does_not_starve_while_the_other_cluster_adds_names(lists_at: str) -> None:
+    async with primary_and_secondary(engine := FolderEngine(turns=1, delay_s=0.2)) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/f", {"type": "folder"})
+        await secondary.catch_up(primary)
+        lister, writer = (primary, secondary) if lists_at == "primary" else (secondary, primary)
+        total, number = asyncio.ensure_future(lister.ask("update", "f/total")), 0
+        while not total.done():
+            await writer.ask("update", f"f/add/{(number := number + 1)}")
+            await asyncio.sleep(0.05)
+        assert total.result()["total"] > 0
+        assert 1 < engine.evaluations <= 4
+
+
+@virtual
+async def test_a_folder_is_released_if_the_secondary_does_not_try_again() -> None:
+    async with primary_and_secondary(FolderEngine()) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/f", {"type": "folder"})
+        await secondary.catch_up(primary)
+        stale, clock = (await listing(secondary, "shared/mount")).batch(), asyncio.get_running_loop().time
+        await primary.ask("update", "f/add/a")
+        for waits in (False, True):
+            assert isinstance(await secondary.consensus.propose(stale, timeout_s=10), Conflicted)
+            began = clock()
+            await primary.ask("update", "f/add/b")
+            assert (clock() - began > SECONDARY_RETRY_S / 2) == waits
