@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from support.feature_levels import set_level
 from support.gcp_samples import BINDINGS, ENGINE
 from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
 from support.interrupted import nothing_is_left
@@ -16,6 +17,7 @@ from holdfast.engines.gcp import GcpEngine, credential_issuer
 from holdfast.engines.gcp import client as google
 from holdfast.engines.gcp.records import PROPAGATION_S, SETTLED_S
 from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.storage.feature_level import FeatureLevel
 
 APP = "app@shop.iam.gserviceaccount.com"
 ROLESET = {"project": "shop", "bindings": BINDINGS}
@@ -179,14 +181,16 @@ async def test_a_cleanup_does_not_revoke_the_roles_of_a_stored_account(cloud: Go
 
 
 @pytest.mark.parametrize("overlapped", ["cleanup", "write"])
+@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
 async def test_a_cleanup_that_overlaps_with_a_write_leaves_the_roles(
-    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, overlapped: str
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, overlapped: str, level: FeatureLevel
 ) -> None:
     rig, loop, bind = (
         await started(cloud, **{"static-account/app": STATIC}),
         asyncio.get_running_loop(),
         google.GoogleClient.bind,
     )
+    await set_level(rig.node, level)
     await rig.ask("delete", "gcp/static-account/app")
     rig.advance(20)
     outer, inner = rig.work(), rig.ask("update", "gcp/static-account/app", STATIC)
