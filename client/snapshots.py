@@ -56,6 +56,8 @@ class RestoredState:
     unprepared: tuple[str, ...]
     drill: bool = False
     """Whether the cluster is now in a drill."""
+    safety_copy: str = ""
+    """Where the replaced state is, and how to return to it; empty if no safety copy was saved."""
 
 
 @dataclass(frozen=True)
@@ -141,12 +143,19 @@ class Snapshots:
         return SavedSnapshot(path, info, saved.node_id)
 
     def restore(
-        self, path: str | Path, *, force: bool = False, drill: bool = False, progress: Progress = _no_progress
+        self,
+        path: str | Path,
+        *,
+        force: bool = False,
+        drill: bool = False,
+        skip_safety_copy: bool = False,
+        progress: Progress = _no_progress,
     ) -> RestoredState:
         """Replace the state of the whole cluster with a snapshot. All later writes are lost on every node.
 
         The file is verified first, both locally and by the node. `force` allows a snapshot whose keys differ from the
         cluster's, which seals all nodes. `drill` puts the cluster into a drill, in which it does not act as production.
+        The leader first saves a safety copy of the current state, unless `skip_safety_copy` is set.
 
         Raises LocalError for a damaged file, FailedPrecondition if the keys differ, and OutcomeUnknown, besides the
         errors of any call.
@@ -154,7 +163,8 @@ class Snapshots:
             client.snapshots.restore("holdfast.hfsnap")
         """
         inspect(Path(path))
-        return self._send_file(Path(path), force=force, drill=drill, progress=progress)
+        chosen = pb.RestoreOptions(force=force, skip_safety_copy=skip_safety_copy)
+        return self._send_file(Path(path), chosen, drill=drill, progress=progress)
 
     def load(self, path: str | Path, *, progress: Progress = _no_progress) -> str:
         """Upload a snapshot without restoring it, and return its id for the `snapshot` parameter of sys/kv/restore.
@@ -189,8 +199,7 @@ class Snapshots:
             Call(_SERVICE + "ListSnapshots", pb.ListSnapshotsRequest(), pb.ListSnapshotsResponse, _stored, Effect.READ)
         )
 
-    def _send_file(self, path: Path, *, force: bool, drill: bool, progress: Progress) -> RestoredState:
-        chosen = pb.RestoreOptions(force=force)
+    def _send_file(self, path: Path, chosen: pb.RestoreOptions, *, drill: bool, progress: Progress) -> RestoredState:
         options = (
             pb.RestoreSnapshotRequest(drill_options=chosen) if drill else pb.RestoreSnapshotRequest(options=chosen)
         )
@@ -213,6 +222,7 @@ class Snapshots:
             tuple(done.prepared),
             tuple(done.unprepared),
             done.drill,
+            done.safety_copy,
         )
 
     def _attempts(self, call: Call[Any], attempt: Callable[[str, tuple[tuple[str, str], ...]], Any]) -> Any:

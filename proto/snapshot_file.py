@@ -49,6 +49,13 @@ _KEY_LENGTH = struct.Struct(">H")
 _DIGEST_BYTES = 32
 
 
+OLD_KEYS_WARNING = (
+    "existing snapshots and safety copies keep the old keys, and secrets that were purged since. After the rotation,"
+    " delete those that you no longer need, on every cluster: see `holdfast operator raft snapshot safety-copy list`."
+)
+"""Shown when a root key rotation starts."""
+
+
 class SnapshotDamaged(InvalidArgument):
     """The file is not a snapshot, or is damaged. Nothing was changed; use another file."""
 

@@ -31,6 +31,7 @@ from holdfast.cluster.seal.state import SealStatus
 from holdfast.cluster.snapshot.copies import copy_id
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.restore import Restorer
+from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.cluster.snapshot.save import SnapshotMaker
 from holdfast.cluster.snapshot.spool import Spool
 from holdfast.core.audit.engine import audit_mounts
@@ -111,6 +112,7 @@ from holdfast.server.sys.leadership import LeadershipPaths
 from holdfast.server.sys.metrics import ObservingPaths
 from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
+from holdfast.server.sys.safety_copies import safety_copy_mounts
 from holdfast.server.sys.seal import SealPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.cluster_gauges import AutopilotCollector
@@ -312,6 +314,16 @@ class Node:
             node_id=config.node_id,
             runtime=self._local_runtime,
         )
+        self._safety_copies = SafetyCopies(
+            self._raft,
+            self._network,
+            self._snapshots,
+            self._distribution,
+            data_dir=self._data_dir,
+            node_id=config.node_id,
+            barrier=self._barrier,
+            check_disk_space=self._disk.check_here,
+        )
         self._restorer = Restorer(
             self._raft,
             self._consensus,
@@ -319,6 +331,7 @@ class Node:
             self._distribution,
             node_id=config.node_id,
             check_writes=self._replication.fence.check_writes,
+            safety_copies=self._safety_copies,
         )
         self._schedule: SnapshotSchedule | None = None
         if config.snapshots is not None:
@@ -351,6 +364,7 @@ class Node:
             loop("certificate files", self._certificates.reload_if_changed),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
             loop("loaded snapshots", self._loaded_snapshots.step),
+            loop("safety copies", self._safety_copies.step),
             loop("feature level", self._feature_level.step),
             loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
             *self._upkeep.loops(loop),
@@ -444,7 +458,7 @@ class Node:
                 on_quorum_return=self._config.seal.on_quorum_return,
                 bootstrap=self._bootstrap,
                 health=self._health,
-                reminder=self._feature_level.reminder,
+                reminder=lambda: f"{self._feature_level.reminder()} {self._safety_copies.reminder()}".strip(),
                 import_phase=self._import_status.get_phase,
                 in_drill=self._replication.in_drill,
                 found_cluster=self._automatic_join.found_cluster,
@@ -484,11 +498,12 @@ class Node:
                 query_member=statuses.query,
             ).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
+            *safety_copy_mounts(self._safety_copies),
             *kv_mounts(self._loaded_snapshots, PathFilters(self._replication, consensus, self._barrier).check_transfer),
             *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
-            *self._replication.mounts(self._seal, self._auditing),
+            *self._replication.mounts(self._seal, self._safety_copies, self._auditing),
             *Redemption(consensus, lambda request: self._core.serve_unauthenticated(request), runtime=runtime).mounts(),
         ]
 

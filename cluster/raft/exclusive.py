@@ -24,8 +24,10 @@ class Exclusion:
 
     @asynccontextmanager
     async def held(self, *, timeout_s: float) -> AsyncIterator[None]:
-        """Make the current task the holder. Raises the errors of `wait_for_turn`."""
-        assert self.holder is not asyncio.current_task(), "not reentrant"
+        """Make the current task the holder, unless it is. Raises the errors of `wait_for_turn`."""
+        if self.holder is asyncio.current_task():
+            yield
+            return
         await self.wait_for_turn(timeout_s=timeout_s)
         self.holder, self._held_in_term = asyncio.current_task(), self._term()
         self._released.clear()
@@ -51,5 +53,5 @@ class Exclusion:
                 while self.holder is not None:
                     await self._released.wait()
         except TimeoutError:
-            raise Overloaded("writes are paused while the cluster's keys are replaced: retry") from None
+            raise Overloaded("writes are paused while the cluster's keys or data are replaced: retry") from None
         return max(0.0, deadline - loop.time())

@@ -237,6 +237,15 @@ class Transitions(Secondaries):
             self._secondary(mode)
             return await self._detach()
 
+    @reevaluated
+    async def reattach(self, before: ReplicationState) -> None:
+        """Return to the primary in `before`, if a command that failed has detached this secondary from it."""
+        current, part = self._state_tracker.current, self._state_tracker.following
+        if current is None or part is None or before.primary is None or part.superseded or part.promoting:
+            return
+        if part.primary is None and part.epoch == before.epoch:
+            await self._store(current.with_following(replace(part, primary=before.primary, siblings=before.siblings)))
+
     async def _detach(self) -> ReplicationState:
         """Stop receiving from the primary, and undo an unfinished full copy of its data."""
         replication_state, part = self._state_tracker.current, self._state_tracker.following

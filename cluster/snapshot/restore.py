@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -32,6 +32,7 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot import merge
 from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
+from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 from holdfast.storage.batch import Precondition, Put
@@ -56,6 +57,8 @@ class Restored(msgspec.Struct, frozen=True):
     unprepared: tuple[str, ...]
     drill: bool = False
     """Whether the cluster is now in a drill."""
+    safety_copy: str = ""
+    """Where the replaced data is, and how to return to it; empty if no copy was saved."""
 
 
 class Head(msgspec.Struct, frozen=True):
@@ -95,6 +98,7 @@ class Restorer:
         *,
         node_id: str,
         check_writes: Callable[[], None] = lambda: None,
+        safety_copies: SafetyCopies | None = None,
     ) -> None:
         self._raft = raft
         self._consensus = consensus
@@ -102,9 +106,12 @@ class Restorer:
         self._distribution = distribution
         self._node_id = node_id
         self._check_writes = check_writes
+        self._safety_copies = safety_copies
         self._lock = asyncio.Lock()
 
-    async def restore(self, sha256: bytes, *, holder: str, force: bool, drill: bool = False) -> Restored:
+    async def restore(
+        self, sha256: bytes, *, holder: str, force: bool, drill: bool = False, skip_safety_copy: bool = False
+    ) -> Restored:
         """Replace the cluster's state with the snapshot file that has this SHA-256.
 
         holder: the id of the node that has the file.
@@ -149,12 +156,25 @@ class Restorer:
                     restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES
                 )
             restoration = with_copy_records(restoration, self._raft.state, head.seal, drill=drill)
-            self._check_writes()
-            _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=replace_keys)
-            index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
+            index, safety_copy = await self._append(restoration, head, skip_safety_copy=skip_safety_copy)
             return Restored(
-                index, head.metadata.index, replace_keys, tuple(prepared), tuple(unprepared), in_drill(self._raft.state)
+                index,
+                head.metadata.index,
+                replace_keys,
+                tuple(prepared),
+                tuple(unprepared),
+                in_drill(self._raft.state),
+                safety_copy,
             )
+
+    async def _append(self, restoration: Restoration, head: Head, *, skip_safety_copy: bool) -> tuple[int, str]:
+        """Save a safety copy and commit the RESTORE entry. Return the entry's index and the copy's description."""
+        copies = self._safety_copies
+        async with nullcontext() if copies is None else copies.protect(skip=skip_safety_copy) as copy:
+            self._check_writes()
+            _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=restoration.replace_keys)
+            index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
+        return index, "" if copy is None else copy.describe()
 
     def _key_revisions(self) -> tuple[int, int]:
         return self._raft.state.revision(KEYRING_KEY), self._raft.state.revision(MARKER_KEY)

@@ -145,6 +145,10 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("rotate/keyring", {"update": ["update /sys/rotate"]}),
         Extension("rotate/root", unmatched=_KEY_SHARES),
         Extension("seal-provider", unmatched=_NEW_FEATURE),
+        Extension(
+            "storage/raft/safety-copies",
+            {"read": ["read /sys/storage/raft/snapshot"], "delete": ["update /sys/storage/raft/snapshot"]},
+        ),
         Extension("why-denied", {"update": [_READ_POLICIES]}),
     ),
 }

@@ -67,7 +67,13 @@ class SnapshotStreams:
                 yield part
 
     async def restore(
-        self, request: Request, parts: AsyncIterator[bytes], *, force: bool, drill: bool = False
+        self,
+        request: Request,
+        parts: AsyncIterator[bytes],
+        *,
+        force: bool,
+        drill: bool = False,
+        skip_safety_copy: bool = False,
     ) -> Response:
         """Receive a snapshot and have the leader restore it. request: identifies the caller."""
         path = FORCE_PATH if force else SNAPSHOT_PATH
@@ -77,7 +83,13 @@ class SnapshotStreams:
         if drill:  # an older leader would ignore the parameter
             check_drill_supported(self._feature_level())
         sha256 = await self._receive_file(parts)
-        data = {"sha256": sha256.hex(), "holder": self._node_id, **({"drill": True} if drill else {})}
+        data: dict[str, object] = {
+            "sha256": sha256.hex(),
+            "holder": self._node_id,
+            **({"drill": True} if drill else {}),
+        }
+        if skip_safety_copy:  # omitted otherwise, because the leader may run an older release
+            data["skip_safety_copy"] = True
         response = await self._handle(msgspec.structs.replace(restore_request, data=data))
         if response.wrap_info is not None:
             raise ApprovalRequired(response)

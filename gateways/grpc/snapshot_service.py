@@ -61,7 +61,9 @@ class SnapshotService:
         request = request_of(call, Operation.UPDATE, SNAPSHOT_PATH)
         drill = options.HasField("drill_options")
         chosen = options.drill_options if drill else options.options
-        done = await self._streams.restore(request, _parts(messages), force=chosen.force, drill=drill)
+        done = await self._streams.restore(
+            request, _parts(messages), force=chosen.force, drill=drill, skip_safety_copy=chosen.skip_safety_copy
+        )
         return to_message(pb.RestoreSnapshotResponse, done.data or {})
 
     @streaming_rpc(lasts_s=STREAM_S_MAX)

@@ -43,6 +43,7 @@ async def serve_snapshot(
             unpacked(_parts(receive)),
             force=path == FORCE_PATH,
             drill=query_flag(query, "drill"),
+            skip_safety_copy=query_flag(query, "skip_safety_copy"),
         )
         return NO_CONTENT
     if method != "GET" or path != SNAPSHOT_PATH:

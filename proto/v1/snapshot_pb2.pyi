@@ -147,18 +147,22 @@ class RestoreOptions(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     FORCE_FIELD_NUMBER: _builtins.int
+    SKIP_SAFETY_COPY_FIELD_NUMBER: _builtins.int
     force: _builtins.bool
     """Restore even if the snapshot's keys differ from the cluster's. Its seal and keyring then replace the current ones,
     and every node is sealed.
     """
+    skip_safety_copy: _builtins.bool
+    """Do not save a safety copy of the replaced state on the leader first."""
     def __init__(
         self,
         *,
         force: _builtins.bool = ...,
+        skip_safety_copy: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "skip_safety_copy", b"skip_safety_copy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -200,6 +204,7 @@ class RestoreSnapshotResponse(_message.Message):
     PREPARED_FIELD_NUMBER: _builtins.int
     UNPREPARED_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
+    SAFETY_COPY_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """The log index of the restore. All earlier writes were replaced."""
     snapshot_index: _builtins.int
@@ -208,6 +213,8 @@ class RestoreSnapshotResponse(_message.Message):
     """Whether the seal and the keyring were replaced, so that every node is sealed and needs the snapshot's key shares."""
     drill: _builtins.bool
     """Whether the cluster is now in a drill."""
+    safety_copy: _builtins.str
+    """Where the replaced state is, and how to return to it; empty if no safety copy was saved."""
     @_builtins.property
     def prepared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The members that had, and did not have, the snapshot when the restore was logged. The latter fetch it
@@ -225,10 +232,11 @@ class RestoreSnapshotResponse(_message.Message):
         prepared: _abc.Iterable[_builtins.str] | None = ...,
         unprepared: _abc.Iterable[_builtins.str] | None = ...,
         drill: _builtins.bool = ...,
+        safety_copy: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drill", b"drill", "index", b"index", "keys_replaced", b"keys_replaced", "prepared", b"prepared", "safety_copy", b"safety_copy", "snapshot_index", b"snapshot_index", "unprepared", b"unprepared"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

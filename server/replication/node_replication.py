@@ -15,6 +15,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.core import tokens
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.core import Core
@@ -172,7 +173,7 @@ class NodeReplication(Replication):
         connect_watches(self, self._raft, watches)
         forget_after_restores(self._raft, core)
 
-    def mounts(self, seal: SealManager, auditing: Auditing) -> Sequence[SystemMount]:
+    def mounts(self, seal: SealManager, safety_copies: SafetyCopies, auditing: Auditing) -> Sequence[SystemMount]:
         """Return the `sys/replication` and `sys/recovery` mounts."""
         event, runtime = auditing.event, self._runtime
         log = RecoveryLog(Path(self._config.data_dir), event, runtime)
@@ -193,6 +194,7 @@ class NodeReplication(Replication):
             raft=self._raft,
             consensus=self._proposing,
             seal=seal,
+            safety_copies=safety_copies,
             api_authority=lambda: self._api_authority,
             event=event,
             check_members=self.check_members,

@@ -36,6 +36,7 @@ from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.proto.errors import Conflict, InvalidArgument
+from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.key_answers import (
     moment,
@@ -212,14 +213,15 @@ class KeyPaths:
         kind, keys = next(((kind, keys) for kind, keys in kinds.items() if keys), ("", ()))
         shares, threshold = split_counts(ctx.data["secret_shares"] or len(keys), ctx.data["secret_threshold"])
         recipients = validate_recipients(kind, keys, shares) if kind else None
-        return rekey_response(
-            await self._rekey.init(
-                shares=shares,
-                threshold=threshold,
-                verify=ctx.data["require_verification"],
-                recipients=recipients,
-                rotate_root_key=ctx.data["rotate_root_key"],
-            )
+        status = await self._rekey.init(
+            shares=shares,
+            threshold=threshold,
+            verify=ctx.data["require_verification"],
+            recipients=recipients,
+            rotate_root_key=ctx.data["rotate_root_key"],
+        )
+        return Response(
+            data=rekey_response(status).data, warnings=(OLD_KEYS_WARNING,) if status.rotate_root_key else ()
         )
 
     async def _rekey_status(self, ctx: ActionContext) -> Response:

@@ -15,6 +15,7 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
@@ -36,6 +37,7 @@ from holdfast.server.replication import secondary_token
 from holdfast.server.replication.drill_promotion import DrillPromotion
 from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
+from holdfast.server.replication.following import Follower
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.replication.promotion import Promoter
@@ -46,6 +48,7 @@ from holdfast.server.replication.status import status_of
 from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.join import Attempts
+from holdfast.server.sys.safety_copies import SKIP
 from holdfast.server.sys.unsent import UnsentPaths
 from holdfast.storage.transaction import Transaction
 
@@ -78,12 +81,14 @@ _UPDATE = _PRIMARY | {
         "This cluster's name, to confirm that its secrets will be replaced. Required if the new primary is unrelated.",
         default="",
     ),
+    **SKIP,
 }
 _ENABLE = _PRIMARY | {
     "token": Text("A secondary token from the primary.", required=True, secret=True, bytes_max=32_768),
     "confirm": Text(
         "This cluster's name, to confirm that its secrets will be replaced. Required if it has secrets.", default=""
     ),
+    **SKIP,
 }
 _CONFIRM = {
     "no_secondary_promoted": Boolean(
@@ -129,6 +134,7 @@ class ReplicationPaths:
         raft: RaftNode,
         consensus: Consensus,
         seal: SealManager,
+        safety_copies: SafetyCopies,
         api_authority: Callable[[], str],
         event: Callable[..., None],
         check_members: Callable[[], Awaitable[int]],
@@ -151,6 +157,7 @@ class ReplicationPaths:
             check_members=check_members,
             runtime=runtime,
         )
+        self._follower = Follower(replication, self._enrolment, safety_copies, lambda: seal.barrier)
         self._runtime = runtime
         self._attempts = Attempts(runtime.monotonic)
         self._filters = PathFilters(replication, consensus, lambda: seal.barrier)
@@ -432,49 +439,17 @@ class ReplicationPaths:
             raise FailedPrecondition(
                 "replication is already enabled on this cluster: disable it first, or use update-primary"
             )
-        if ctx.data["confirm"] == site.name:
-            return await self._take(ctx, token, _mode(ctx))
-        await self._check_no_secrets()  # before the token is used, and again when the data is replaced
-        return await self._take(ctx, token, _mode(ctx), self._check_no_secrets)
+        return await self._take(ctx, token, _mode(ctx))
 
-    async def _check_no_secrets(self) -> None:
-        if await self._holds_secrets():
-            raise FailedPrecondition(
-                "this cluster holds secrets, which the primary's data will replace: save a snapshot first"
-                " (`holdfast operator raft snapshot save`), then set confirm to the name of this cluster,"
-                f" {self._replication.site().name!r}"
-            )
-
-    async def _holds_secrets(self) -> bool:
-        if unsent.exists(self._raft.state):
-            return True
-        for mounts in ("shared/mount", "local/mount"):
-            if await self._consensus.children(self._seal.barrier.physical(mounts), b"", 1):
-                return True
-        return False
-
-    async def _epochs_of_secrets(self) -> tuple[str, ...]:
-        """Return the IDs of a secondary's epochs, unless it has no secrets to lose."""
-        following, bookmark = self._replication.state_tracker.following, self._replication.receiver.bookmark
-        if following is None or (bookmark is not None and not bookmark.usable):
-            return ()
-        if self._replication.state_tracker.whole and not await self._holds_secrets():
-            return ()
-        return tuple(epoch.id for epoch in following.epochs)
-
-    async def _take(
-        self,
-        ctx: ActionContext,
-        token: SecondaryToken,
-        mode: Mode,
-        check_data: Callable[[], Awaitable[None]] | None = None,
-    ) -> Response:
-        required = () if ctx.data["confirm"] == self._replication.site().name else await self._epochs_of_secrets()
-        address = ctx.data["primary_api_addr"]
-        replication_state = await self._enrolment.follow(
-            token, mode, address, required_epochs=required, check_data=check_data
+    async def _take(self, ctx: ActionContext, token: SecondaryToken, mode: Mode) -> Response:
+        replication_state, warnings = await self._follower.follow(
+            token,
+            mode,
+            address=ctx.data["primary_api_addr"],
+            confirm=ctx.data["confirm"],
+            skip_safety_copy=ctx.data["skip_safety_copy"],
         )
-        return self._changed("following", replication_state, mode)
+        return msgspec.structs.replace(self._changed("following", replication_state, mode), warnings=warnings)
 
     async def _public_key(self, ctx: ActionContext) -> Response:
         return Response(data={"secondary_public_key": await self._enrolment.public_key()})

@@ -17,6 +17,7 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 from holdfast.server.snapshots.schedule import SnapshotSchedule
 from holdfast.server.sys import sys_mount
+from holdfast.server.sys.safety_copies import SKIP
 
 SNAPSHOT_PATH = "sys/storage/raft/snapshot"
 
@@ -32,6 +33,7 @@ _RESTORE = {
     ),
     "holder": Text("The id of the node that received the snapshot file.", required=True),
     "drill": Boolean("Put the cluster into a drill, in which it does not act as production.", default=False),
+    **SKIP,
 }
 
 
@@ -114,7 +116,13 @@ class SnapshotPaths:
 
     async def _restore(self, ctx: ActionContext, *, force: bool = False) -> Response:
         sha256 = bytes.fromhex(ctx.data["sha256"])
-        done = await self._restorer.restore(sha256, holder=ctx.data["holder"], force=force, drill=ctx.data["drill"])
+        done = await self._restorer.restore(
+            sha256,
+            holder=ctx.data["holder"],
+            force=force,
+            drill=ctx.data["drill"],
+            skip_safety_copy=ctx.data["skip_safety_copy"],
+        )
         return Response(data=msgspec.to_builtins(done))
 
     async def _force(self, ctx: ActionContext) -> Response:

@@ -35,7 +35,8 @@ class Documents(NamedTuple):
 
     def is_in_vault(self, own: Operation) -> bool:
         candidates = (other for other in self.vaults if other.path[:3] == own.path[:3])
-        return own.path.startswith(UNDOCUMENTED) or any(own.serves(other) or other.serves(own) for other in candidates)
+        undocumented = own.path.startswith(UNDOCUMENTED) and not own.path.startswith("sys/storage/raft/safety-copies")
+        return undocumented or any(own.serves(other) or other.serves(own) for other in candidates)
 
     def has_route(self, mount: str, route: str) -> bool:
         """Return whether Vault has a route that is written like `Effect.route`."""

@@ -12,6 +12,7 @@ from support.running import Running, eventually, own_cluster, running_cluster
 from holdfast.client import Client, LocalError, errors
 from holdfast.client.local_node import LocalNode
 from holdfast.client.snapshots import RestoredState
+from holdfast.proto.v1.snapshot_pb2 import RestoreOptions
 
 running = own_cluster(prepare=lambda cluster: patient(cluster.nodes))  # a restore skips an unreachable member
 
@@ -107,7 +108,7 @@ def test_a_flipped_byte_is_refused_by_the_client_and_by_the_node_before_anything
         with pytest.raises(LocalError, match="damaged"):
             client.snapshots.restore(file)
         with pytest.raises(errors.InvalidArgument, match="damaged"):
-            client.snapshots._send_file(file, force=False, progress=lambda _done, _size: None)
+            client.snapshots._send_file(file, RestoreOptions(), drill=False, progress=lambda _done, _size: None)
     is_everywhere(running, 6)
     assert not [p for node in running.cluster.nodes for p in node.data_dir.glob("restore/*.partial")]
 

@@ -16,6 +16,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, hidden, pass_app, ye
 from holdfast.client.cli.output import table
 from holdfast.client.key_results import NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
+from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -125,6 +126,8 @@ def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
             rotate_root_key=flags["rotate_root_key"],
             **recipients,
         )
+    if flags["rotate_root_key"]:
+        app.warn(OLD_KEYS_WARNING)
     if flags["recover_from"]:
         _recover(app, flags["recover_from"], status.nonce, yes=True)
         return

@@ -13,6 +13,7 @@ from holdfast.client.cli.operation_token_option import (
     optional_operation_token,
     required_operation_token,
 )
+from holdfast.client.cli.operator.safety_copy import skip_option
 from holdfast.client.cli.operator.unsent import unsent
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.text import input_joined, input_line
@@ -154,8 +155,11 @@ def stop_writes_after(app: App, duration: str, dr_operation_token: str, no_secon
 @click.argument("secondary_token", metavar="[TOKEN]", required=False)
 @_performance
 @_confirm
+@skip_option
 @pass_app
-def enable_secondary(app: App, secondary_token: str | None, performance: bool, confirm: str) -> None:  # noqa: FBT001
+def enable_secondary(
+    app: App, secondary_token: str | None, *, performance: bool, confirm: str, skip_safety_copy: bool
+) -> None:
     """Enable this cluster as a replication secondary.
 
     TOKEN is the primary's activation token. Omit it for a hidden prompt, or pass - to read standard input.
@@ -169,7 +173,12 @@ def enable_secondary(app: App, secondary_token: str | None, performance: bool, c
       holdfast operator replication enable-secondary -confirm=paris -
     """
     parameters = {"token": _secondary_token(secondary_token)}
-    _change(app, "secondary/enable", parameters | ({"confirm": confirm} if confirm else {}), performance=performance)
+    _change(
+        app,
+        "secondary/enable",
+        parameters | _given(confirm=confirm, skip_safety_copy=skip_safety_copy),
+        performance=performance,
+    )
 
 
 @replication.command(context_settings=SETTINGS)
@@ -275,9 +284,16 @@ def demote(app: App, performance: bool, dr_operation_token: str, yes: bool) -> N
 @_performance
 @required_operation_token
 @_confirm
+@skip_option
 @pass_app
 def update_primary(
-    app: App, secondary_token: str | None, *, performance: bool, dr_operation_token: str, confirm: str
+    app: App,
+    secondary_token: str | None,
+    *,
+    performance: bool,
+    dr_operation_token: str,
+    confirm: str,
+    skip_safety_copy: bool,
 ) -> None:
     """Point this secondary at a different primary.
 
@@ -289,8 +305,8 @@ def update_primary(
       holdfast operator replication update-primary -dr-operation-token=hfo.… - < token.txt
     """
     piped = (secondary_token, dr_operation_token).count("-")
-    parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | (
-        {"confirm": confirm} if confirm else {}
+    parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | _given(
+        confirm=confirm, skip_safety_copy=skip_safety_copy
     )
     _change(
         app,
@@ -337,6 +353,11 @@ def _secondary_token(argument: str | None, *, line: bool = False) -> str:
     if argument == "-" and not line:
         return input_joined()
     return _secret(argument, "Secondary token (will be hidden): ")
+
+
+def _given(**parameters: object) -> dict[str, Any]:
+    """Return the parameters that are set. Older releases warn about those that they do not know."""
+    return {name: value for name, value in parameters.items() if value}
 
 
 def _secret(argument: str | None, prompt: str) -> str:

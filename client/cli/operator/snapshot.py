@@ -11,6 +11,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
 from holdfast.client.cli.errors import Declined
+from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
 from holdfast.client.cli.output import pairs, table, timestamp
 from holdfast.client.snapshot_files import SnapshotInfo, inspect
 
@@ -101,9 +102,10 @@ def inspect_(app: App, file: Path) -> None:
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--force", is_flag=True, help="Restore even if the snapshot's keys differ from the cluster's.")
 @click.option("--drill", is_flag=True, help="Restore for a test: the cluster does not act as production.")
+@skip_option
 @yes_option
 @pass_app
-def restore(app: App, file: Path, force: bool, drill: bool, yes: bool) -> None:  # noqa: FBT001
+def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy: bool, yes: bool) -> None:
     """Replace the cluster's state with a snapshot.
 
     Everything written since the snapshot is lost on every node: secrets, tokens, policies and mounts. Tokens revoked
@@ -127,9 +129,14 @@ def restore(app: App, file: Path, force: bool, drill: bool, yes: bool) -> None: 
             click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
         if app.interactive and not yes:
             _confirm(target.cluster_name, info, force=force)
-        done = client.snapshots.restore(file, force=force, drill=drill, progress=meter.show)
+        done = client.snapshots.restore(
+            file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, progress=meter.show
+        )
     meter.end()
     app.show({"data": asdict(done) | {"file": str(file)}}, lambda: _outcome(done))
+
+
+snapshot.add_command(safety_copy)
 
 
 def _confirm(cluster_name: str, info: SnapshotInfo, *, force: bool) -> None:
@@ -153,6 +160,8 @@ def _outcome(done: RestoredState) -> str:
         lines.append("Every node is sealed. Unseal it with `holdfast operator unseal` and the snapshot's shares.")
     if done.drill:
         lines.append("The cluster is in a drill, and does not act as production: see `holdfast operator drill-state`.")
+    if done.safety_copy:
+        lines.append(done.safety_copy)
     return "\n".join(lines)
 
 

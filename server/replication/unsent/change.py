@@ -70,8 +70,8 @@ class Change:
 async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:
     """Plan to re-apply unreplicated records unchanged, in the order in which they were written.
 
-    A record that the new primary wrote after the failover is reported only as a possible conflict: a promotion
-    re-encrypts every record, so a later revision does not prove that the value changed.
+    Replacing any record is a possible conflict. Revisions prove nothing: a promotion re-encrypts every record, and a
+    rebuilt or unrelated primary counts them again.
     prefix: omitted from the records' displayed names.
     """
     plan = Plan("write")
@@ -84,7 +84,7 @@ async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], tx
     if not plan.writes:
         return None
     revisions = txn.revisions
-    if any(revisions.get(txn.physical(path), 0) > retained.fork.after for path in plan.writes):
+    if any(revisions.get(txn.physical(path), 0) for path in plan.writes):
         plan.conflict = MAYBE_CHANGED_AT_PRIMARY
     if all(value is None for value in plan.writes.values()):
         plan.action = "delete"

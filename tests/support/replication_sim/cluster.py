@@ -82,7 +82,7 @@ class _Unused:
     def on_reload(self, _listener: object) -> None:
         pass
 
-    stop = step = check = reload_if_changed = start
+    stop = step = check = check_here = reload_if_changed = start
     available_bytes = 0
 
 
