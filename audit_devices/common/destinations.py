@@ -70,7 +70,7 @@ class Destinations:
 
     def _is_protected(self, real: Path) -> bool:
         roots = list(self._roots())
-        if any(real.is_relative_to(root) for root in (*roots, *_KERNEL_DIRECTORIES)):
+        if any(real.is_relative_to(root) for root in (*roots, *map(Path, _KERNEL_DIRECTORIES))):
             return True
         # A bind mount or a hard link gives a file another name, but the same identity.
         identities = {_identity(root) for root in roots} - {None}

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import os
 import re
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
 
@@ -23,6 +25,20 @@ _PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-passwo
 
 _FORBIDDEN_OPTIONS = ("service", "servicefile", "passfile")
 """Forbidden URL options: they name local files that could redirect the connection."""
+
+FILE_OPTIONS = ("sslcert", "sslkey", "sslrootcert", "sslcrl", "sslcrldir")
+"""URL options that name files on the node, which libpq only reads and parses as TLS material."""
+
+PLAIN_OPTIONS = (
+    *("host", "hostaddr", "port", "dbname", "user", "password", "options", "replication", "client_encoding"),
+    *("application_name", "fallback_application_name", "target_session_attrs", "load_balance_hosts"),
+    *("connect_timeout", "tcp_user_timeout", "keepalives", "keepalives_idle", "keepalives_interval"),
+    *("keepalives_count", "min_protocol_version", "max_protocol_version", "require_auth", "requirepeer"),
+    *("channel_binding", "scram_client_key", "scram_server_key", "gssencmode", "gssdelegation", "gsslib", "krbsrvname"),
+    *("sslmode", "sslnegotiation", "sslcompression", "sslcertmode", "sslpassword", "sslsni"),
+    *("ssl_min_protocol_version", "ssl_max_protocol_version"),
+)
+"""The other supported options. Any further one is rejected, since it may write a file, as `sslkeylogfile` does."""
 
 _LIBPQ_OPTIONS = {option.keyword.decode() for option in pq.Conninfo.get_defaults()} | {*_FORBIDDEN_OPTIONS}
 
@@ -136,11 +152,7 @@ def parse_url(target: Target, password: str) -> dict[str, Any]:
         parameters[name] = value
     if not (parameters.get("host") or parameters.get("hostaddr")):
         raise InvalidArgument("connection_url names no host", field="connection_url")
-    if used := [name for name in _FORBIDDEN_OPTIONS if name in parameters]:
-        raise InvalidArgument(
-            f"connection_url must not contain {used[0]}: put the connection settings in the URL, not in a file",
-            field="connection_url",
-        )
+    _check_host_access(parameters)
     if not re.fullmatch(r"[0-9]{1,9}", parameters.get("connect_timeout", "0")):
         raise InvalidArgument("connect_timeout in connection_url must be a number of seconds", field="connection_url")
     if target.tls.ca and parameters.setdefault("sslmode", "verify-full") in ("disable", "allow", "prefer"):
@@ -149,6 +161,34 @@ def parse_url(target: Target, password: str) -> dict[str, Any]:
             field="connection_url",
         )
     return {"application_name": "holdfast", **parameters, "gssencmode": "disable"}
+
+
+def _check_host_access(parameters: dict[str, Any]) -> None:
+    """Raise InvalidArgument if a URL would make libpq write a file, load a library, or read what is not a TLS file."""
+    for name, value in parameters.items():
+        if name in _FORBIDDEN_OPTIONS:
+            problem = f"must not contain {name}: put the connection settings in the URL, not in a file"
+        elif name not in FILE_OPTIONS and name not in PLAIN_OPTIONS:
+            problem = f"must not contain {name}, which Holdfast does not support: remove it"
+        elif name == "sslkey" and ":" in value:
+            problem = "must not name an OpenSSL engine in sslkey: send the key in the parameter private_key"
+        elif name in FILE_OPTIONS and _is_special_file(value):
+            problem = f"must name a regular file in {name}: correct it, or use tls_ca and tls_certificate_key"
+        else:
+            continue
+        raise InvalidArgument(f"connection_url {problem}", field="connection_url")
+
+
+def _is_special_file(name: str) -> bool:
+    """Return whether reading a path could block the node, or reach another connection's key through its descriptor."""
+    path = Path(name)
+    for part in (path, path.parent):
+        if Path(os.path.realpath(part)).parts[1:2] in (("proc",), ("sys",)):
+            return True
+    try:
+        return path.exists() and not (path.is_file() or path.is_dir())
+    except OSError:  # libpq cannot read it either
+        return False
 
 
 def _to_parameters(url: str) -> dict[str, Any]:

@@ -27,7 +27,7 @@ string. Response fields are not listed.
 def pages() -> dict[str, str]:
     """Return one page for each mount and an index, by file name."""
     groups: dict[str, Json] = {}
-    for path, item in sorted(_openapi_paths().items()):
+    for path, item in sorted(openapi_paths().items()):
         segments = path.strip("/").split("/")
         groups.setdefault("/".join(segments[: 2 if segments[0] == "auth" else 1]), {})[path] = item
     result, index = {}, []
@@ -40,7 +40,8 @@ def pages() -> dict[str, str]:
     return result | {"api/README.md": page("HTTP API", INTRODUCTION, table(["mount", "paths"], index))}
 
 
-def _openapi_paths() -> Json:
+def openapi_paths() -> Json:
+    """Return the OpenAPI paths of a node on which every engine and auth method is mounted."""
     with tempfile.TemporaryDirectory() as folder, Node(Path(folder, "node")) as node:
         catalog = node.read("sys/plugins/catalog")
         node.write("sys/mounts/kv", type="kv", options={"version": "1"})
