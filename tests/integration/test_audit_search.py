@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import signal
+import ssl
+from contextlib import closing
+from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
@@ -87,3 +91,35 @@ def test_during_an_upgrade_old_entries_are_found_and_old_nodes_are_named(tmp_pat
         assert [entry["display_name"] for entry in found["entries"]] == ["root"]
         gaps = [(gap["node"], gap["reason"]) for gap in found["gaps"]]
         assert gaps == [("", "not_enabled"), (old.node_id, "older_release")]
+
+
+@pytest.mark.slow
+def test_declared_device_reports_a_write_that_a_crash_interrupted(tmp_path: Path) -> None:
+    def prepare(cluster: LocalCluster) -> None:
+        device = {"type": "file", "options": {"file_path": f"{tmp_path}/{{node_id}}.log"}}
+        configured(workers=1, audit={"devices": [device]})(cluster)
+        patient(cluster.nodes)
+
+    with running_cluster(2, prepare) as running:
+        holdfast, leader = Holdfast(running), running.cluster.wait_serving()
+        (follower,) = (node for node in running.cluster.nodes if node is not leader)
+        assert "own files" in holdfast("audit enable -path=b file", f"file_path={follower.data_dir}/a.log", code=2)
+        holdfast("policy write billing -", stdin='path "secret/data/billing/*" { capabilities = ["create"] }')
+        auth = holdfast.json("token create -policy=billing")["auth"]
+
+        follower.signal(signal.SIGSTOP)
+        tls = ssl.create_default_context(cafile=running.cluster.ca_file)
+        with closing(HTTPSConnection("127.0.0.1", leader.api_port, context=tls)) as connection:
+            connection.request("POST", f"/v1/{SECRET}", '{"data": {}}', {"X-Vault-Token": auth["client_token"]})
+            eventually(lambda: any(SECRET in file.read_text() for file in tmp_path.iterdir()), "the request is audited")
+            leader.kill()
+        follower.signal(signal.SIGCONT)
+        leader.start()
+        eventually(lambda: running.seal_status(leader), "the node listens")
+        running.unseal(leader)
+        running.cluster.wait_serving()
+
+        assert "OUTCOME_UNKNOWN" in holdfast(f"audit search -path={SECRET}")
+        assert "Unknown" in holdfast("audit search -outcome=unknown -buckets=2")
+        report = holdfast("token analyze -", stdin=auth["client_token"])
+        assert [SECRET, "unknown"] in [line.split()[1:3] for line in report.splitlines()]
