@@ -17,9 +17,10 @@ from holdfast.core.identity.membership import groups_of
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import HandlerContext, Operation
+from holdfast.core.plugin import Caller, HandlerContext, Operation
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.restrictions import Restriction, RestrictsCallers
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Reason
@@ -64,8 +65,10 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     routes = await Routes.load(services, txn, target.scope)
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in KINDS}
     totals, problems = dict.fromkeys(KINDS, 0), list[str]()
+    access = AccessRequest(target.path, operation)
+    restriction = await _find_restriction(services, ctx, txn, routes, access)
     for scope in filter(ctx.scope.contains, namespaces.from_root(target.scope)):
-        holders = _Holders(services, ctx, txn, scope, routes, AccessRequest(target.path, operation), problems)
+        holders = _Holders(services, ctx, txn, scope, routes, access, problems, restriction=restriction)
         for kind in KINDS:
             async with aclosing(holders.candidates(kind)) as candidates:
                 examined = 0
@@ -81,8 +84,34 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     for items in found.values():
         items.sort(key=lambda item: (item["namespace"], item.get("name") or item.get("display_name") or ""))
     notes = [*problems, *_general_notes(ctx.scope, routes, target.path, operation)]
+    if restriction is not None:
+        notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")
     summary = {"path": path, "operation": operation.value, "totals": totals, "complete": not problems, "notes": notes}
     return summary | found
+
+
+async def _find_restriction(
+    services: Services, ctx: HandlerContext, txn: Transaction, routes: Routes, access: AccessRequest
+) -> Restriction | None:
+    """Return the restriction that the path's engine enforces in addition to policies, if any."""
+    found = routes.match(access.path, access.operation)
+    if found is None or (spec := operation_spec(found, access.operation)) is None:
+        return None
+    for mount in services.mounted(routes.table, routes.scope):
+        if mount.path == found.mount_path and isinstance(mount.engine, RestrictsCallers):
+            context = HandlerContext(
+                operation=access.operation,
+                path="/".join(found.path),
+                fields=found.fields,
+                data={},
+                now=ctx.now,
+                random_bytes=ctx.random_bytes,
+                options=mount.options,
+                scope=routes.scope,
+                effects=spec.effects,
+            )
+            return await mount.engine.restriction(context, txn.view(found.view_prefix))
+    return None
 
 
 def _general_notes(scope: Scope, routes: Routes, path: str, operation: Operation) -> list[str]:
@@ -111,7 +140,10 @@ class _Holders:
         routes: Routes,
         access: AccessRequest,
         problems: list[str],
+        *,
+        restriction: Restriction | None,
     ) -> None:
+        self._restriction = restriction
         self._services, self._ctx, self._txn = services, ctx, txn
         self._scope, self._routes, self._access = scope, routes, access
         self._problems = problems
@@ -147,6 +179,7 @@ class _Holders:
                 yield None
                 continue
             verdict = await self._evaluate(entity.policies, entity.subject)
+            verdict = self._restrict(verdict, Caller(policies=entity.policies, facts=entity.subject))
             yield verdict and {
                 "id": id_,
                 "name": entity.subject.name,
@@ -202,6 +235,8 @@ class _Holders:
                     continue
                 policies, subject = tuple(sorted({*policies, *entity.policies})), entity.subject
             verdict = await self._evaluate(policies, subject)
+            if verdict and self._restriction and self._restriction.denies(Caller(policies=policies, facts=subject)):
+                verdict = None
             yield verdict and {
                 "accessor": entry.accessor,
                 "display_name": entry.display_name,
@@ -224,8 +259,21 @@ class _Holders:
             self._verdicts[policies] = verdict
         return verdict
 
+    def _restrict(self, verdict: Verdict, caller: Caller) -> Verdict:
+        """Apply the engine's restriction to a caller that may have further policies, or an unknown entity."""
+        if not verdict or self._restriction is None or ROOT_POLICY in caller.policies:
+            return verdict
+        if self._restriction.always_denies(caller):
+            return None
+        detail = f"{self._restriction.name} may deny it, depending on the token's entity and other policies"
+        return verdict | {"access": "conditional", "detail": detail} if verdict["access"] == "allowed" else verdict
+
     async def _evaluate_for_any_entity(self, policies: tuple[str, ...]) -> Verdict:
-        """Return what a set of policies allows if the caller's identity is unknown, and may fit their templates."""
+        """Return what a set of policies allows if the caller's identity is unknown."""
+        return self._restrict(await self._evaluate_with_templates(policies), Caller(policies=policies))
+
+    async def _evaluate_with_templates(self, policies: tuple[str, ...]) -> Verdict:
+        """Return what a set of policies allows a caller whose identity may fit their templates."""
         if not policies:
             return None
         if verdict := await self._evaluate(policies, None):

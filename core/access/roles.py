@@ -17,6 +17,8 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.proto.errors import NotFound, Unimplemented
 
+_GROUP = "groups/{name}"
+
 
 class Role(NamedTuple):
     """An object that grants policies. path: relative to the mount."""
@@ -51,6 +53,17 @@ async def list_roles(
         except NotFound:
             return {}
 
+    async def of_groups(data: Mapping[str, Any]) -> set[str]:
+        """Return the policies that a user gets from the `groups/` entries that its own entry names."""
+        spec = next((spec for spec in mount.specs if spec.pattern == _GROUP), None)
+        if spec is None:
+            return set()
+        policies: set[str] = set()
+        for name in _names(data.get("groups")):
+            group = await call(spec, Operation.READ, f"groups/{name}", {"name": name})
+            policies.update(_granted(group, _policy_parameters(spec)))
+        return policies
+
     for spec in mount.specs:
         folder, _, last = spec.pattern.rpartition("/")
         parameters = _policy_parameters(spec)
@@ -64,7 +77,7 @@ async def list_roles(
         for name in (await call(listing, Operation.LIST, listing.pattern, {})).get("keys") or ():
             path = f"{folder}/{name}".removeprefix("/")
             if data := await call(spec, Operation.READ, path, {last.strip("{.}"): name}):
-                yield Role(path, name, _granted(data, parameters))
+                yield Role(path, name, tuple(sorted({*_granted(data, parameters), *await of_groups(data)})))
 
 
 def _policy_parameters(spec: PathSpec) -> list[str]:
@@ -83,11 +96,14 @@ def _find_listing(specs: Sequence[PathSpec], folder: str) -> PathSpec:
     raise Unimplemented("the auth method cannot list its roles")
 
 
+def _names(value: str | Sequence[str] | None) -> Sequence[str]:
+    return value.split(",") if isinstance(value, str) and value else value or ()
+
+
 def _granted(data: Mapping[str, Any], parameters: Sequence[str]) -> tuple[str, ...]:
     names: set[str] = set()
     for parameter in parameters:
-        value = data.get(parameter) or ()
-        names.update(value.split(",") if isinstance(value, str) else value)
+        names.update(_names(data.get(parameter)))
     if "token_policies" in parameters and not data.get("token_no_default_policy"):
         names.add(DEFAULT_POLICY)
     return tuple(sorted(names))

@@ -82,7 +82,7 @@ from holdfast.engines.kv.recovery import (
     recover_secret,
     with_recovery_info,
 )
-from holdfast.engines.kv.resource_policy import check_policy
+from holdfast.engines.kv.resource_policy import Denials, check_policy, find_denials
 from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS, diagnose_policies
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.rotating import rotate_due
@@ -131,6 +131,13 @@ class KvEngine:
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report resource policies that a write would now reject."""
         return diagnose_policies(view)
+
+    async def restriction(self, ctx: HandlerContext, view: StorageView) -> Denials | None:
+        """Return the part of a secret's resource policy that covers a request, for access analysis."""
+        if "path" not in ctx.fields or not any(declared.effect in effects.AWS_ACTIONS for declared in ctx.effects):
+            return None
+        secret = decode_secret(await view.get(metadata_key(ctx)))
+        return None if secret is None or secret.gone(ctx.now) else await find_denials(ctx, view, secret)
 
     def name_folders(self, pattern: str) -> Sequence[str]:
         """Return the storage folder of the secrets, for case-insensitive lookups."""

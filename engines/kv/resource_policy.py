@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import fnmatch
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
@@ -25,12 +26,39 @@ _VERSIONS = ("2012-10-17", "2008-10-17")
 _STATEMENT_ELEMENTS = frozenset(("Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource"))
 
 
+@dataclass(frozen=True, repr=False)
+class Denials:
+    """The Deny statements of a resource policy that cover one request. Implements `Restriction`."""
+
+    statements: Sequence[Mapping[str, Any]]
+    actions: Collection[str]
+    name = "the secret's resource policy"
+
+    def denies(self, caller: Caller) -> bool:
+        return any(denies(self.statements, action, caller) for action in self.actions)
+
+    def always_denies(self, caller: Caller) -> bool:
+        without_exemptions = [statement for statement in self.statements if "Principal" in statement]
+        return Denials(without_exemptions, self.actions).denies(caller)
+
+
+async def find_denials(ctx: HandlerContext, view: StorageView, secret: Secret) -> Denials | None:
+    """Return the part of the secret's resource policy that can deny the request, or None."""
+    if not secret.guarded or (text := await view.get(f"policy/{secret.id}")) is None:
+        return None
+    actions = _actions(ctx, secret)
+    statements = [
+        statement
+        for statement in parse_statements(text.decode())
+        if statement["Effect"] == "Deny" and any(_covers(statement, action) for action in actions)
+    ]
+    return Denials(statements, actions) if statements else None
+
+
 async def check_policy(ctx: HandlerContext, view: StorageView, secret: Secret) -> None:
     """Raise PermissionDenied if the secret's resource policy denies the request."""
-    if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
-        statements = parse_statements(text.decode())
-        if any(denies(statements, action, ctx.caller) for action in _actions(ctx, secret)):
-            raise PermissionDenied("permission denied: the secret's resource policy denies this request")
+    if secret.guarded and (denials := await find_denials(ctx, view, secret)) and denials.denies(ctx.caller):
+        raise PermissionDenied(f"permission denied: {denials.name} denies this request")
 
 
 async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: Effect) -> None:
@@ -148,9 +176,12 @@ def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller)
 def _statement_matches(statement: Mapping[str, Any], action: str, caller: Caller) -> bool:
     exempts = "NotPrincipal" in statement
     named = any(_principal_matches(principal, caller, exempts=exempts) for principal in _principals(statement))
+    return named is ("Principal" in statement) and _covers(statement, action)
+
+
+def _covers(statement: Mapping[str, Any], action: str) -> bool:
     actions = _as_string_list(statement.get("Action", statement.get("NotAction")))
-    listed = any(_action_matches(action, pattern) for pattern in actions)
-    return named is ("Principal" in statement) and listed is ("Action" in statement)
+    return any(_action_matches(action, pattern) for pattern in actions) is ("Action" in statement)
 
 
 def _action_matches(action: str, pattern: str) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -40,6 +42,44 @@ def changes(effect: dict[str, Any]) -> dict[str, str]:
 
 
 # --- who can access a path
+
+
+@pytest.mark.parametrize(
+    ("statement", "policy_access"),
+    [
+        ({"Principal": "*"}, {}),
+        ({"Principal": {"AWS": "arn:aws:iam::1:role/blocked"}}, {"readers": "conditional"}),
+        ({"Principal": {"AWS": "arn:aws:iam::1:user/ann"}}, {"readers": "conditional", "blocked": "conditional"}),
+        ({"NotPrincipal": {"AWS": "arn:aws:iam::1:user/ann"}}, {"readers": "conditional", "blocked": "conditional"}),
+        ({"Principal": "*", "Action": "secretsmanager:DeleteSecret"}, {"readers": "allowed", "blocked": "allowed"}),
+    ],
+)
+async def test_a_resource_policy_is_evaluated(statement: dict[str, Any], policy_access: dict[str, str]) -> None:
+    async with audited_node(None) as node:
+        await node.ask("update", "secret/data/a", SECRET)
+        for name in ("readers", "blocked"):
+            await node.write_policy(name, rule("secret/data/a", "read"))
+        logins = [await log_in(node, *names.split()) for names in ("ann readers", "bob readers", "cat blocked")]
+        policy = {"Statement": {"Effect": "Deny", "Action": "secretsmanager:GetSecretValue", **statement}}
+        await node.ask("update", "secret/resource-policy/a", {"policy": json.dumps(policy)})
+        found = await node.analyze("path", path="secret/data/a")
+        assert access_by(found["policies"]) == policy_access
+        assert any("resource policy" in note for note in found["notes"]) is ("Action" not in statement)
+        listed = access_by(found["tokens"], "accessor")
+        for auth in logins:
+            with nullcontext() if auth["accessor"] in listed else pytest.raises(PermissionDenied):
+                await node.ask("read", "secret/data/a", token=auth["client_token"])
+
+
+async def test_a_path_that_vault_lacks_lists_only_the_wildcards_that_grant_it() -> None:
+    async with audited_node(None) as node:
+        await node.ask("update", "sys/namespaces/team")
+        await node.ask("update", "sys/mounts/kv", {"type": "kv"}, namespace="team")
+        await node.write_policy("named", rule("team/kv/purge/*", "update"))
+        await node.write_policy("updating", rule("team/kv/*", "update"))
+        await node.write_policy("deleting", rule("team/kv/*", "update") + rule("team/kv/metadata/*", "delete"))
+        found = await node.analyze("path", path="team/kv/purge/a", operation="update")
+        assert access_by(found["policies"]) == {"named": "allowed", "deleting": "allowed"}
 
 
 async def test_a_path_lists_everything_that_grants_access_and_exactly_the_tokens_that_can_read_it() -> None:
@@ -110,6 +150,7 @@ async def test_the_roles_of_every_built_in_auth_method_are_examined() -> None:
             },
             "auth/ldap/groups/dev": {"policies": "app"},
             "auth/ldap/users/ann": {"policies": "app"},
+            "auth/ldap/users/bob": {"groups": "other,Dev"},
         }
         for path, data in roles.items():
             await node.ask("update", path, data)
