@@ -21,10 +21,10 @@ from holdfast.engines.kv.effects import authorize_metadata_changes
 from holdfast.engines.kv.fields import secret_data, settings
 from holdfast.engines.kv.merge import merge_patch
 from holdfast.engines.kv.records import (
-    drop,
     load_for_update,
     new_secret,
     not_found,
+    prune,
     read_content,
     read_settings,
     read_version,
@@ -155,7 +155,7 @@ async def _add_version(
         changed = changed.with_tags(number, data["tags"])
     store(ctx, view, before, changed)
     view.put(version_data_key(secret, number), await transit_encrypt(ctx, secret.key, content.stored))
-    drop(view, secret, dropped)
+    await prune(view, ctx.fields["path"], secret, dropped, mount, ctx.now)
     return _write_response(ctx, changed, number)
 
 

@@ -1,5 +1,7 @@
 """A bounded log of the values that were destroyed or purged, so that a restore from a snapshot does not revive them.
 
+A version that is pruned while it is deleted or disabled counts as destroyed.
+
 retained/erased/<hash>   a `_Bucket`: the latest erasures of the paths whose hash begins with this byte
 restored-to              below a disabled mount's `retained_prefix`: the mounts that its values were restored into
 

@@ -15,7 +15,7 @@ from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object
 from holdfast.core.plugin.forms import Objects
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
-from holdfast.engines.kv.records import drop, load_for_update, new_secret, read_settings, store, version_data_key
+from holdfast.engines.kv.records import load_for_update, new_secret, prune, read_settings, store, version_data_key
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.transit_encryption import transit_encrypt
 from holdfast.engines.kv.versions import Version
@@ -99,12 +99,12 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
                 "each version must either have data or be destroyed, but not both", field="versions.data"
             )
         version = Version(entry["created_time"] or ctx.now, entry["deletion_time"], entry["destroyed"], key=secret.key)
-        secret, dropped = secret.with_version(number, version, mount)
+        earlier, (secret, dropped) = secret, secret.with_version(number, version, mount)
         if data is not None:
             view.put(
                 version_data_key(secret, number),
                 await transit_encrypt(ctx, secret.key, encode(data, field="versions.data")),
             )
-        drop(view, secret, dropped)
+        await prune(view, ctx.fields["path"], earlier, dropped, mount, ctx.now)
     store(ctx, view, before, secret)
     return Response(data=version_metadata(secret, secret.current))

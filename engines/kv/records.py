@@ -13,7 +13,7 @@ A secret's records change in one batch, so metadata never refers to missing data
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -53,6 +53,19 @@ def drop(view: StorageView, secret: Secret, numbers: Iterable[int]) -> None:
     """Remove the data of versions."""
     for number in numbers:
         view.delete(version_data_key(secret, number))
+
+
+async def prune(
+    view: StorageView, path: str, secret: Secret, numbers: Sequence[int], mount: MountSettings, now: datetime
+) -> None:
+    """Remove the data of versions that `max_versions` drops. secret: the metadata that still has them.
+
+    The metadata then no longer shows that a version was deleted or disabled, and an earlier snapshot never did. Such a
+    version is logged as erased, so that a restore does not make it readable again.
+    """
+    drop(view, secret, numbers)
+    if withdrawn := [secret.versions[n].created for n in numbers if secret.is_withdrawn(n, mount, now)]:
+        await record_erasure(view, path, max(withdrawn), now)
 
 
 async def load(ctx: HandlerContext, view: StorageView) -> Secret | None:

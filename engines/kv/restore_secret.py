@@ -194,8 +194,8 @@ class SecretRestore:
         if not self._ctx.data["recover_destroyed"]:
             raise _cannot_restore(
                 "DESTROYED",
-                "the value of that time was or may have been destroyed, purged or moved away since: recovering it from"
-                " a snapshot needs a root token and recover_destroyed",
+                "the value of that time was or may have been destroyed, purged or moved away since, or pruned while it"
+                " was deleted or disabled: recovering it from a snapshot needs a root token and recover_destroyed",
             )
 
     def _explain_missing_history(self, today: Secret | None, number: int | None) -> str:

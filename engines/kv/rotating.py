@@ -24,7 +24,7 @@ from holdfast.engines.kv import effects
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.database_rotation import QUOTING, Databases, next_username, set_password
 from holdfast.engines.kv.random_password import RULES, generate_password
-from holdfast.engines.kv.records import decode_secret, drop, read_settings, version_data_key
+from holdfast.engines.kv.records import decode_secret, prune, read_settings, version_data_key
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
 from holdfast.engines.kv.rotation import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
 from holdfast.engines.kv.rotators import DATABASES, HTTP, Rotator, find_rotator
@@ -164,12 +164,11 @@ class _RotationStep:
             await check_policy_for_everyone(self._view, secret, effects.WRITE)
             _check_no_transit_key(secret.key)
             value = encode(self._new_value(rotator, await self._value(secret, CURRENT)), field="data")
-            changed, dropped = secret.with_new_version(
-                self._context.now, await read_settings(self._view), labels=(PENDING,), name=self._rotation.version_id
-            )
+            now, mount = self._context.now, await read_settings(self._view)
+            changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=self._rotation.version_id)
             self._store(changed)
             self._view.put(version_data_key(secret, changed.newest), value)
-            drop(self._view, secret, dropped)
+            await prune(self._view, self._rotation.path, secret, dropped, mount, now)
             self._context.audit(effects.WRITE, {"path": self._rotation.path})
         return self._at(1)
 

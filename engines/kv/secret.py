@@ -132,6 +132,13 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether a version's data can be read at `now`."""
         return self.deleted is None and self.versions[number].readable(now)
 
+    def is_withdrawn(self, number: int, mount: MountSettings, now: datetime) -> bool:
+        """Return whether a version is disabled, or was deleted other than by the schedule that it was written with."""
+        version = self.versions[number]
+        return version.attributes.disabled or (
+            version.deleted(now) and version.deletion != self._deletion_after(version.created, mount)
+        )
+
     def version(self, number: int) -> Version | None:
         """Return a version's metadata (0 selects the current version), or None if it does not exist."""
         return self.versions.get(number or self.current)

@@ -438,3 +438,40 @@ async def test_a_relative_time_is_the_same_on_every_page(at: str) -> None:
     assert {datetime.fromisoformat(page["at"]).timestamp() for page in pages} == {rig.node.time - 601 - 90 * 60}
     with pytest.raises(InvalidArgument, match="at has no time zone"):
         await rig.write("sys/kv/restore", {"path": "secret/", "at": "2026-03-22 14:05"})
+
+
+@pytest.mark.parametrize("writer", ["data", "import"])
+@pytest.mark.parametrize(
+    ("withdrawal", "expected"),
+    [
+        (("attributes", {"version": 1, "enabled": False}), "DESTROYED"),
+        (("delete", {"versions": [1]}), "DESTROYED"),
+        (("metadata", {}), "write"),
+    ],
+)
+async def test_pruning_does_not_make_a_withdrawn_version_restorable(
+    writer: str, withdrawal: tuple[str, dict[str, Any]], expected: str
+) -> None:
+    rig = await KvRig().start()
+    await rig.write("secret/config", {"max_versions": 2})
+    await rig.put("secret/a", "old")
+    at = rig.now()
+    rig.snapshot()
+    await rig.write(f"secret/{withdrawal[0]}/a", withdrawal[1])
+    for number in (2, 3):
+        version = {"version": number, "data": {"v": "new"}}
+        await rig.write(f"secret/{writer}/a", {"versions": [version]} if writer == "import" else {"data": {"v": "new"}})
+    assert await outcomes(rig, "secret/a", at, await rig.token(SUDO), prune=True) == {"a": expected}
+
+
+async def test_a_pruned_version_that_expired_on_schedule_is_restorable_with_undelete() -> None:
+    rig = await KvRig().start()
+    await rig.write("secret/config", {"max_versions": 1, "delete_version_after": "1h"})
+    await rig.put("secret/a", "old")
+    at = rig.now()
+    rig.snapshot()
+    rig.node.time += 7200
+    await rig.put("secret/a", "new")
+    token = await rig.token(SUDO, rule("secret/undelete/*", '"deny"'))
+    assert await outcomes(rig, "secret/a", at, token, prune=True) == {"a": "PERMISSION_DENIED"}
+    assert await outcomes(rig, "secret/a", at, await rig.token(SUDO), prune=True) == {"a": "write"}
