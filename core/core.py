@@ -230,6 +230,7 @@ class Core:
             network=network,
             runtime=runtime,
             main=main,
+            rate_limiter=rate_limiter,
         )
         self._cache = RecordCache(budget_bytes=cache_bytes)
         consensus.subscribe(self._cache.applied)

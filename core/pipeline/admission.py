@@ -37,6 +37,7 @@ from holdfast.core.policy.evaluation import NOT_GRANTED
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache, Session
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
@@ -79,7 +80,9 @@ class Admission:
         network: NetworkGuard,
         runtime: Runtime,
         main: MainProcess | None = None,
+        rate_limiter: RateLimiter | None = None,
     ) -> None:
+        self._rate_limiter = rate_limiter
         self._main = main
         self._node_id = node_id
         self.router = router
@@ -487,7 +490,7 @@ class Admission:
             auth_mounts = call.mounts.auth_uuids | (await mount_table(txn, token.scope)).auth_uuids
         context = self.context_of(call, txn, route, token, auth_mounts)
         if route.spec.delegates:
-            delegate = CallerDelegate(call, txn, partial(self._admit_delegated, call, token))
+            delegate = CallerDelegate(call, txn, partial(self._admit_delegated, call, token), self._rate_limiter)
             context = msgspec.structs.replace(context, delegate=delegate)
         return route, context, await self._effective_operation(txn, route, context)
 

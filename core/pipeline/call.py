@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Protocol
@@ -157,6 +157,7 @@ class Call:
         "begun",
         "caught_up",
         "committed",
+        "counted_steps",
         "deadline",
         "delegated_to_shared",
         "found",
@@ -204,6 +205,8 @@ class Call:
         """Whether this performance secondary has caught up with its primary since the request arrived."""
         self.delegated_to_shared = False
         """Whether a delegating handler has authorized a request to a replicated mount."""
+        self.counted_steps: dict[int, set[Hashable]] | None = None
+        """The rate limit buckets that have counted each object of a delegating handler, in any evaluation."""
         self.use_claim = b""
         """The marker with which this request reserved one use of its limited-use token; empty if it reserved none."""
         self.vault_mode = False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -16,7 +16,8 @@ from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.delegation import AuthorizedRequest, Discard
 from holdfast.core.policy.guard import NeedsAuthorization
-from holdfast.core.request import Operation
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import HoldfastError, InvalidArgument, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
@@ -27,7 +28,15 @@ class CallerDelegate:
     admit: routes and authorizes a request of the same caller. Raises NeedsAuthorization if it needs MFA or an approval.
     """
 
-    def __init__(self, call: Call, txn: Transaction, admit: Callable[[Call, Transaction], Awaitable[Admitted]]) -> None:
+    def __init__(
+        self,
+        call: Call,
+        txn: Transaction,
+        admit: Callable[[Call, Transaction], Awaitable[Admitted]],
+        limiter: RateLimiter | None,
+    ) -> None:
+        self._limiter = limiter
+        self._object = 0
         self._call = call
         self._txn = txn
         self._admit = admit
@@ -64,6 +73,8 @@ class CallerDelegate:
         )
         call = Call(request, parent.deadline, parent.trail.another(request))
         self.requests += 1
+        self._last = None  # a step that a rate limit rejects is not audited
+        await self._apply_rate_limit(request)
         self._last = operation, path, call.trail
         try:
             admitted = await self._admit(call, self._txn)
@@ -80,6 +91,24 @@ class CallerDelegate:
             await mark_used(self._txn, ROOT, route.mount_path)
         self._audited.setdefault((operation, path, ""), (call.trail, None))
         return AuthorizedRequest(route.spec.handler, admitted.context, view_of(self._txn, route))
+
+    def next_object(self) -> None:
+        self._object += 1
+
+    async def _apply_rate_limit(self, request: Request) -> None:
+        """Count the current object once in each bucket that applies to one of its steps. Raises Overloaded.
+
+        One token for each step would starve a client, which retries as soon as a single token is available. For the
+        same reason, the token that the delegating request took covers its first object.
+        """
+        call, limiter = self._call, self._limiter
+        if limiter is None or await limiter.idle(self._txn, (request,)):
+            return
+        if call.counted_steps is None:
+            call.counted_steps = {0: {quota.bucket for quota in await limiter.quotas_of(call.request, self._txn)}}
+        counted: set[Hashable] = call.counted_steps.setdefault(self._object, set())
+        if (refused := await limiter.admit(request, self._txn, counted)) is not None:
+            raise refused.error
 
     @contextmanager
     def attempt(self) -> Iterator[Discard]:

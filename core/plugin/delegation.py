@@ -73,6 +73,10 @@ class Delegate(Protocol):
         """
         ...
 
+    def next_object(self) -> None:
+        """Begin the steps for another object, such as the next secret of a folder. Rate limits count each object."""
+        ...
+
     def attempt(self) -> AbstractContextManager[Discard]:
         """Return a context for steps that take effect together. It yields the function that discards them.
 

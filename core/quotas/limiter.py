@@ -41,6 +41,21 @@ class Refused(NamedTuple):
     audit: bool
 
 
+class AppliedQuota(NamedTuple):
+    """A rate limit that applies to a request. bucket: the key of the token bucket that counts the request."""
+
+    bucket: Hashable
+    name: str
+    scope: Scope
+    limit: RateLimit
+    config: Config
+
+    @property
+    def capacity(self) -> Limit:
+        """The settings of the token bucket."""
+        return Limit(self.limit.rate, self.limit.interval_s, self.limit.block_interval_s)
+
+
 class _Compiled(NamedTuple):
     limits: Rules[RateLimit]
     exempt: Rules[RateLimit]
@@ -83,16 +98,33 @@ class RateLimiter:
                     return False
         return True
 
-    async def admit(self, request: Request, txn: Transaction) -> Refused | None:
-        """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay."""
+    async def admit(self, request: Request, txn: Transaction, counted: set[Hashable] | None = None) -> Refused | None:
+        """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay.
+
+        counted: for a step of another request, the buckets that have counted it already. Its own are added.
+        """
         if await self.idle(txn, (request,)):
             return None
+        quotas = [quota for quota in await self.quotas_of(request, txn) if quota.bucket not in (counted or ())]
+        buckets = [(quota.bucket, quota.capacity) for quota in quotas]
+        if not buckets or (refusal := await self.take(buckets)) is None:
+            if counted is not None:
+                counted.update(quota.bucket for quota in quotas)
+            return None
+        if (await import_state(txn)).phase is Phase.IMPORTING:  # imported quotas must not throttle the import itself
+            return None
+        quota = quotas[refusal.place]
+        if self._on_refused is not None:
+            self._on_refused(quota.name, quota.scope.id)
+        return _refused(quota.limit, quota.config, refusal.wait_s)
+
+    async def quotas_of(self, request: Request, txn: Transaction) -> list[AppliedQuota]:
+        """Return the rate limits that apply to a request, at most one for each namespace."""
         namespaces = await stored_namespaces(txn)
         place = namespaces.locate(request.namespace, request.path)
         if place.path.startswith(_NEVER_LIMITED):
-            return None
-        buckets: list[tuple[Hashable, Limit]] = []
-        names: list[tuple[str, Scope, RateLimit, Config]] = []
+            return []
+        quotas = []
         for scope in namespaces.from_root(place.scope):
             rules = await txn.parsed(rules_path(scope), _compiled)
             if not rules.limits:
@@ -103,16 +135,8 @@ class RateLimiter:
                 continue
             name, limit = matched
             client = client_of(request.remote_address) if limit.group_by == "ip" else ""
-            buckets.append(((scope.id, name, client), Limit(limit.rate, limit.interval_s, limit.block_interval_s)))
-            names.append((name, scope, limit, rules.config))
-        if not buckets or (refusal := await self.take(buckets)) is None:
-            return None
-        if (await import_state(txn)).phase is Phase.IMPORTING:  # imported quotas must not throttle the import itself
-            return None
-        name, scope, limit, config = names[refusal.place]
-        if self._on_refused is not None:
-            self._on_refused(name, scope.id)
-        return _refused(limit, config, refusal.wait_s)
+            quotas.append(AppliedQuota((scope.id, name, client), name, scope, limit, rules.config))
+        return quotas
 
     async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Refusal | None:
         """Take a token from all of these buckets or from none. A worker process uses those of the main process."""

@@ -32,6 +32,7 @@ from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
     NotFound,
+    Overloaded,
     PermissionDenied,
 )
 
@@ -248,7 +249,7 @@ class Page:
         describe_failure: Callable[[Cursor, HoldfastError], Result],
     ) -> None:
         """Call `process` for each position. It returns None to leave the position out of the results."""
-        skipped = 0
+        skipped, start = 0, self.cursor
         try:
             async with aclosing(positions):
                 async for position in positions:
@@ -258,8 +259,12 @@ class Page:
                     if not await self._process(position, process, describe_failure):
                         return
                     self.cursor, skipped = position, skipped + (len(self.results) == count)
+                    self._delegate.next_object()
                     await asyncio.sleep(0)
             self.cursor = None
+        except Overloaded:  # such as a rate limit: keep the progress, and let the next page report it
+            if self.cursor is start:
+                raise
         except NotReady:
             self.waiting = True
 

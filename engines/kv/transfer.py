@@ -1,7 +1,8 @@
 """`sys/kv/copy` and `sys/kv/move`: transfer secrets with their history and restrictions.
 
 The caller needs the rights of the requests that would read everything at the source, create it at the destination and,
-for a move, delete it at the source. The records are then written directly, which keeps version numbers and times.
+for a move, delete it at the source. The destination's records are then written directly, which keeps version numbers
+and times. The source is deleted by the ordinary handler, so purge protection keeps it recoverable.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.core.plugin import Field, HandlerContext, Operation, Response, StorageView, Text
-from holdfast.core.plugin.delegation import Delegate
+from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.bulk import (
     PAGE,
@@ -94,7 +95,7 @@ class TransferHandler:
             source, source_name = await _locate(ctx, delegate, "source")
             destination, destination_name = await _locate(ctx, delegate, "destination")
             transfer = _Transfer(ctx, delegate, source, destination, moves=self._moves)
-            await self._check_mounts(ctx, source, destination)
+            self._check_mounts(ctx, source, destination)
             if _is_folder(source_name):
                 page = await transfer.folder(source_name, destination_name)
                 results, cursor = page.results, page.next
@@ -105,7 +106,7 @@ class TransferHandler:
                 discard()
         return Response(data={"results": results, "preview": ctx.data["preview"], "next": cursor})
 
-    async def _check_mounts(self, ctx: HandlerContext, source: KvMount, destination: KvMount) -> None:
+    def _check_mounts(self, ctx: HandlerContext, source: KvMount, destination: KvMount) -> None:
         """Raise FailedPrecondition if the destination mount cannot keep the source's history or restrictions."""
         if source == destination:
             return
@@ -115,13 +116,6 @@ class TransferHandler:
                 " enable-versioning` on it first"
             )
         check_confinement(self._check_replication, ctx.scope, source, destination, is_disabled=False)
-        old, new = await read_settings(source.view), await read_settings(destination.view)
-        is_protected = new.purge_protection and new.recovery_window_s >= old.recovery_window_s
-        if self._moves and old.purge_protection and not is_protected:
-            raise FailedPrecondition(
-                "the source mount has purge protection: enable it on the destination mount too, with a recovery window"
-                " that is at least as long"
-            )
 
 
 async def _locate(ctx: HandlerContext, delegate: Delegate, parameter: str) -> tuple[KvMount, str]:
@@ -183,13 +177,15 @@ class _Transfer:
         secret = await self._source.secret(source)
         if secret is None or secret.gone(self._ctx.now):
             raise not_found()
+        result = {**self._paths(source, destination), "versions": len(secret.stored_versions()), "notes": []}
+        transferred = await self._with_mount_defaults(secret.with_version_ids() if secret.id else secret)
         if secret.deleted is not None:
+            if self._moves and await self._is_copied(source, secret, destination, transferred):
+                return {**result, "status": "unchanged"}  # an earlier move left it recoverable
             raise FailedPrecondition(
                 "the secret is deleted and can still be recovered: recover it first, or purge it", details=DELETED
             )
         contents = await self._read_versions(source, secret)
-        result = {**self._paths(source, destination), "versions": len(contents), "notes": []}
-        transferred = await self._with_mount_defaults(secret.with_version_ids() if secret.id else secret)
         if (self._source, source) == (self._destination, destination):
             raise InvalidArgument("the destination is the same as the source: choose another path", field="destination")
         if not self._moves and await self._is_copied(source, secret, destination, transferred):
@@ -197,11 +193,11 @@ class _Transfer:
         await self._authorize_creation(destination, transferred, contents)
         rotation = await load_rotation(self._source.view, secret) if secret.id else None
         await self._authorize_resource_policy(source, destination, secret)
-        if self._moves:
-            await self._authorize_removal(source, destination, secret, rotation)
+        deletion = await self._authorize_removal(source, destination, secret, rotation) if self._moves else None
         with self._within_one_write(len(contents)):
-            if self._moves:
+            if deletion is not None:
                 await self._move(source, destination, secret, transferred, rotation)
+                await deletion.run()
             else:
                 await self._write(source, destination, secret, replace(transferred, rotates=False, promised=""))
         notes = await self._notes(rotation)
@@ -270,8 +266,8 @@ class _Transfer:
 
     async def _authorize_removal(
         self, source: str, destination: str, secret: Secret, rotation: Rotation | None
-    ) -> None:
-        """Authorize what only a move does: transferring the rotation, and removing the source permanently."""
+    ) -> AuthorizedRequest:
+        """Authorize what only a move does: transferring the rotation, and the deletion that is returned."""
         delegate, mount = self._delegate, self._source
         if rotation is not None:
             await authorize(delegate, Operation.READ, mount, "rotation", source)
@@ -282,12 +278,8 @@ class _Transfer:
             )
             if rotation.enabled:
                 await find_rotator(self._destination.view, rotation.rotator)
-        deletion = await authorize(delegate, Operation.DELETE, mount, "metadata", source)
-        if mount.versioned:
-            await deletion.ctx.authorize(effects.PURGE)
-            settings = await read_settings(mount.view)
-            if settings.recovery_window_s and not settings.purge_protection:  # as for a deletion that skips the window
-                await authorize(delegate, Operation.UPDATE, mount, "purge", source)
+        immediately = {"recovery_window": 0} if mount.versioned else {}
+        return await authorize(delegate, Operation.DELETE, mount, "metadata", source, immediately)
 
     # Records
 
@@ -353,12 +345,13 @@ class _Transfer:
     async def _move(
         self, source: str, destination: str, secret: Secret, transferred: Secret, rotation: Rotation | None
     ) -> None:
+        """Store the secret at the destination, and hand its rotation over. The source still has to be deleted."""
         old, new = self._source.view, self._destination.view
         if rotation is not None:
             delete_rotation(old, secret.id, rotation)
+            old.put(f"meta/{source}", replace(secret, rotates=False).encode())
         moved = await self._write(source, destination, secret, transferred)
         await copy_access_date(old, secret, new, moved)
-        await remove(old, source, secret, self._ctx.now)
         if rotation is not None:
             save_rotation(new, moved.id, None, _with_path(rotation, destination, secret, moved))
 
@@ -367,6 +360,10 @@ class _Transfer:
         notes = []
         if rotation is not None and not self._moves:
             notes.append("the copy is not rotated, because two secrets cannot rotate one credential")
+        if self._moves and old.purge_protection:
+            notes.append(
+                "the source mount has purge protection, so the old path is taken until its recovery window ends"
+            )
         if new.recovery_window_s < old.recovery_window_s:
             notes.append("the destination mount has a shorter recovery window than the source mount")
         return notes

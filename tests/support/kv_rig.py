@@ -77,13 +77,14 @@ class KvRig:
     Every request advances the clock by a second.
     """
 
-    def __init__(self, check_replication: CheckReplication = lambda *_: None) -> None:
+    def __init__(self, check_replication: CheckReplication = lambda *_: None, **options: Any) -> None:
         self.snapshots = SavedSnapshots()
         self.audit = Recording()
         self.node = CoreNode(
             engines=[TransitEngine()],
             audit=AuditBroker([self.audit]),
             system=kv_mounts(self.snapshots, check_replication),
+            **options,
         )
         self._policies = 0
 

@@ -11,12 +11,15 @@ import pytest
 from support.core_node import request_id
 from support.kv_rig import ALL, KvRig, rule
 
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
     InvalidArgument,
     NotFound,
+    Overloaded,
     PermissionDenied,
     Unauthenticated,
 )
@@ -167,9 +170,33 @@ async def test_a_move_cannot_get_around_a_recovery_window_or_purge_protection() 
     with pytest.raises(PermissionDenied, match="purge/<path>"):
         await move(rig, "secret/a", "secret/b", token=token)
     await rig.write("secret/config", {"purge_protection": True})
-    await move(rig, "secret/a", "secret/b", token=token)
-    with pytest.raises(FailedPrecondition, match="purge protection"):
-        await move(rig, "secret/b", "other/b")
+    assert "purge protection" in (await move(rig, "secret/a", "secret/b", token=token))["notes"][0]
+    assert await rig.value("secret/a") is None
+    assert (await move(rig, "secret/a", "secret/b", token=token))["status"] == "unchanged"
+    await rig.write("secret/metadata/b", {"max_versions": 1}, token=token)
+    await rig.put("secret/b", "2", token=token)
+    await rig.write("secret/recover/a")
+    assert await rig.value("secret/a") == "1"
+
+
+@pytest.mark.parametrize("quota_path", ["", "secret/", "other/"])
+@pytest.mark.parametrize("verb", ["copy", "move"])
+async def test_a_rate_limit_counts_each_secret_once(verb: str, quota_path: str) -> None:
+    now = [0.0]
+    rig = await KvRig(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: now[0]))).start()
+    for name in "abcde":
+        await rig.put(f"secret/app/{name}", "1", "2", "3")
+    await rig.write("sys/quotas/rate-limit/q", {"path": quota_path, "rate": 2, "interval": "1h"})
+    request, pages = {"source": "secret/app/", "destination": "other/app/", "after": ""}, []
+    for _ in range(3):
+        page = await rig.write(f"sys/kv/{verb}", request)
+        pages.append(len(page["results"]))
+        if page["next"]:
+            request["after"] = page["next"]
+            with pytest.raises(Overloaded, match="rate limit"):
+                await rig.write(f"sys/kv/{verb}", request)
+        now[0] += 3600
+    assert (pages, page["next"]) == ([2, 2, 1], "")
 
 
 async def test_secrets_do_not_leave_a_local_or_filtered_mount() -> None:
