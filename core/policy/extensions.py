@@ -61,6 +61,7 @@ _MEMBERSHIP = {
     "update": ["update /sys/storage/raft/join"],
     "delete": ["update /sys/storage/raft/remove-peer"],
 }
+_PROMOTION = {"update": ["update /sys/replication/performance/secondary/promote"]}
 _EXPLAIN = (Extension("explain", {"update": ["read role/{role}"]}),)
 
 _STATELESS = "it neither reveals nor changes stored data"
@@ -134,12 +135,9 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("replication/dr/primary/config", {"update": ["update /sys/replication/dr/primary/enable"]}),
         Extension("replication/dr/unsent/{path...}", {"read": ["read /sys/raw/{path...}"]}, named_by="unsent"),
         Extension("replication/dr/unsent", unmatched=_NEW_FEATURE),
-        Extension(
-            "replication/performance/secondary/promote-drill",
-            {"update": ["update /sys/replication/performance/secondary/promote"]},
-        ),
-        Extension("replication/performance/secondary/cancel-promotion", unmatched=_NEW_FEATURE),
-        Extension("replication/performance/secondary/promote-dry-run", unmatched=_NEW_FEATURE),
+        Extension("replication/performance/secondary/promote-drill", _PROMOTION),
+        Extension("replication/performance/secondary/cancel-promotion", _PROMOTION),
+        Extension("replication/performance/secondary/promote-dry-run", _PROMOTION),
         Extension("replication/recipients", unmatched="policies do not apply to it"),
         Extension("rotate/keyring/config", _settings("/sys/rotate/config"), named_by="keyring"),
         Extension("rotate/keyring", {"update": ["update /sys/rotate"]}),
