@@ -74,6 +74,10 @@ class Field(ABC):
     def schema(self) -> dict[str, Any]:
         """Return the JSON Schema (2020-12) of accepted values, without the description and default."""
 
+    def effective(self, value: Any) -> Any:
+        """Return the value that applies, for a type whose `read` keeps the client's spelling (`declared.py`)."""
+        return value
+
 
 @dataclass(frozen=True, kw_only=True)
 class Text(Field):

@@ -77,34 +77,54 @@ def common(first: tuple[str, ...], second: tuple[str, ...]) -> tuple[str, ...] |
 
 @dataclass(frozen=True, kw_only=True)
 class Policies(Texts):
-    """Policy names: lowercased, deduplicated and sorted."""
+    """Policy names: lowercased, deduplicated and sorted. as_written: `read` leaves that to `effective`."""
 
     count_max: int = 256
+    distinct: bool = False
+    as_written: bool = False
     kind: ClassVar[str] = "list of policies"
 
+    def effective(self, value: Any) -> Any:
+        return tuple(sorted({text.strip().lower() for text in value} - {""}))
+
     def read(self, value: Any, name: str) -> Any:
-        names = {text.strip().lower() for text in super().read(value, name)} - {""}
+        written = super().read(value, name)
+        names = self.effective(written)
         if not all(map(names_policy, names)):
             raise InvalidArgument(
                 f"{name} must be policy names of up to {POLICY_NAME_BYTES_MAX} bytes of printable characters,"
                 ' with "/" only between other characters',
                 field=name,
             )
-        return tuple(sorted(names))
+        return written if self.as_written else names
 
 
 @dataclass(frozen=True, kw_only=True)
 class Networks(Texts):
-    """CIDR blocks (RFC 4632). A plain address is a block with only that address."""
+    """CIDR blocks (RFC 4632). A plain address is a block with only that address.
+
+    as_written: `read` keeps the spelling, and `effective` returns the blocks.
+    bare_hosts: in that spelling a single address has no prefix length, as in Vault's `token_bound_cidrs`.
+    """
 
     count_max: int = 256
+    as_written: bool = False
+    bare_hosts: bool = False
     kind: ClassVar[str] = "list of networks"
 
+    def effective(self, value: Any) -> Any:
+        return tuple(str(ipaddress.ip_network(text, strict=False)) for text in value)
+
     def read(self, value: Any, name: str) -> Any:
+        written = super().read(value, name)
         try:
-            return tuple(str(ipaddress.ip_network(text, strict=False)) for text in super().read(value, name))
+            blocks = self.effective(written)
         except ValueError:
             raise InvalidArgument(f"{name} must be networks such as 10.0.0.0/8, or addresses", field=name) from None
+        if self.bare_hosts:
+            hosts = map(ipaddress.ip_interface, written)
+            written = tuple(str(host.ip if host.network.num_addresses == 1 else host) for host in hosts)
+        return written if self.as_written else blocks
 
 
 @dataclass(frozen=True, kw_only=True)
