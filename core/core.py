@@ -21,6 +21,7 @@ from holdfast.cluster.alarms import Alarms
 from holdfast.cluster.raft.consensus import Consensus, Outcome, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
+from holdfast.common.tracebacks import drop_traceback
 from holdfast.core import audit, tokens
 from holdfast.core.access.engine import AccessAnalysisEngine
 from holdfast.core.access.evaluator import Services
@@ -602,6 +603,7 @@ class Core:
         except Fatal:
             raise
         except HoldfastError as error:
+            drop_traceback(error)
             return error
 
     async def _evaluate_read(self, call: Call, txn: Transaction) -> Response:

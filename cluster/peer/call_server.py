@@ -15,6 +15,7 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.wire import Call, Failure, Reply, decode_request, encode_message
+from holdfast.common.tracebacks import drop_traceback
 from holdfast.proto.errors import HoldfastError, OutcomeUnknown, Overloaded, Unavailable, Unimplemented
 
 
@@ -118,10 +119,13 @@ class CallServer:
             async with deadline:
                 response = Reply(call.id, await handler(session.peer, call.payload))
         except HoldfastError as error:
+            drop_traceback(error)
             response = Failure.of(call.id, error)
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
             if task is None or task.cancelling():
+                drop_traceback(error)
+                del task, deadline  # both refer to the task, which will hold this frame through the error
                 raise
             response = self._failed(call, error)  # something that the handler awaited was cancelled, not the call
         except Exception as error:  # noqa: BLE001  whatever a handler raises, its caller gets an answer

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 import structlog
 
+from holdfast.common.tracebacks import drop_traceback
 from holdfast.proto.errors import Fatal, HoldfastError
 
 T = TypeVar("T")
@@ -43,6 +44,9 @@ class Shield:
             value = await work()
             if not result.done():
                 result.set_result(value)
+        except asyncio.CancelledError as cancellation:
+            drop_traceback(cancellation)
+            raise
         except Exception as error:
             if not result.done():
                 result.set_exception(error)

@@ -18,6 +18,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tracebacks import drop_traceback
 from holdfast.gateways.asgi import Event, Receive, Send
 from holdfast.gateways.common.call import LISTENER_TIMEOUT_S, Call
 from holdfast.gateways.common.limits import (
@@ -231,8 +232,11 @@ class Interceptor:
             if isinstance(error, Fatal):
                 log.critical("a call met a fatal error", method=entry.name, request_id=call_id, reason=error.reason)
                 self._runtime.on_fatal(error)
+            else:
+                drop_traceback(error)
             raise
-        except asyncio.CancelledError:
+        except asyncio.CancelledError as cancellation:
+            drop_traceback(cancellation)
             ended = self._ended.pop(task, None)
             if ended is None or task.uncancel():
                 outcome = "CANCELLED"
