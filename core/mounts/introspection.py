@@ -31,7 +31,7 @@ from holdfast.proto.errors import NotFound, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 DESCRIBED_MAX = 100
-"""The maximum number of mounts in one OpenAPI document."""
+"""The maximum number of mounts in one OpenAPI document, besides the parts of `sys/`."""
 
 
 class Introspection:
@@ -135,11 +135,15 @@ class Introspection:
             seen = [mount for mount in seen if mount.path == f"{mount_path}/"]
             if not seen:
                 raise NotFound("no such mount, or it is not visible to the token")
-        described_items = [Mounted(mount.path, mount.engine.type, mount.specs) for mount in seen[:DESCRIBED_MAX]]
+        enabled = [mount.path for mount in seen if not mount.path.startswith("sys/")]
+        omitted = set(enabled[DESCRIBED_MAX:])
+        described_items = [
+            Mounted(mount.path, mount.engine.type, mount.specs) for mount in seen if mount.path not in omitted
+        ]
         warnings: tuple[str, ...] = ()
-        if len(seen) > DESCRIBED_MAX:
+        if omitted:
             warnings = (
-                (f'only {DESCRIBED_MAX} of {len(seen)} mounts are described: select one with the "mount" parameter'),
+                f'only {DESCRIBED_MAX} of {len(enabled)} mounts are described: select one with the "mount" parameter',
             )
         return Response(data=document(described_items, version=holdfast.__version__), warnings=warnings)
 

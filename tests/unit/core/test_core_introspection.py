@@ -111,6 +111,8 @@ async def test_one_mount_can_be_described_alone_and_too_many_are_cut_with_a_warn
     with pytest.raises(NotFound):
         await node.ask("read", "sys/internal/specs/openapi", {"mount": "nothing"})
     for number in range(DESCRIBED_MAX):
+        if number == DESCRIBED_MAX - 10:
+            assert not (await node.core.handle(node.request("read", "sys/internal/specs/openapi"))).warnings
         await node.ask("update", f"sys/mounts/many-{number}", {"type": "kv"})
     whole = await node.core.handle(node.request("read", "sys/internal/specs/openapi"))
     assert "are described" in whole.warnings[0]
