@@ -125,6 +125,8 @@ def test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_l
         receiver.close()
 
         assert "no audit device works" in terminal.run(block("check"), code=2)
+        eventually(lambda: "leader_cannot_audit" in leader.log_file.read_text(), "the leader considers stepping down")
+        assert "handed_leadership_to" not in leader.log_file.read_text(), "that discards the submitted key shares"
         assert "no audit device works" in terminal.run(block("promote"))
         terminal.run(block("replace-audit", "operation-token"))
         assert "the-only-copy" in terminal.run(block("verify"))
