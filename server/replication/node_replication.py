@@ -177,7 +177,7 @@ class NodeReplication(Replication):
         """Return the `sys/replication` and `sys/recovery` mounts."""
         event, runtime = auditing.event, self._runtime
         log = RecoveryLog(Path(self._config.data_dir), event, runtime)
-        tokens = OperationTokens(self._proposing, seal, log, runtime)
+        tokens = OperationTokens(self._proposing, seal, log, lambda: self._raft.state.restored_at, runtime)
         recovery = RecoveryPaths(
             tokens,
             replication=self,

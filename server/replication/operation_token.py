@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -52,15 +52,30 @@ class StoredOperationToken(msgspec.Struct, frozen=True, array_like=True):
 
     hash: bytes
     expires_ms: int
+    restored_at: int | None = None
+    """The revision of the cluster's last restore. A snapshot has this record too, and must not make the token valid in
+    another cluster, or again after its revocation. Releases up to 0.3.0 omit the field and ignore it.
+    """
 
 
 class OperationTokens:
-    """Issues operation tokens, and declares the actions that accept them. Only the latest token is valid."""
+    """Issues operation tokens, and declares the actions that accept them. Only the latest token is valid.
 
-    def __init__(self, consensus: Consensus, seal: SealManager, log: RecoveryLog, runtime: Runtime) -> None:
+    restored_at: returns the revision of the cluster's last restore.
+    """
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        seal: SealManager,
+        log: RecoveryLog,
+        restored_at: Callable[[], int],
+        runtime: Runtime,
+    ) -> None:
         self._consensus = consensus
         self._seal = seal
         self._log = log
+        self._restored_at = restored_at
         self._runtime = runtime
         self._ceremony = GenerateRoot(
             consensus,
@@ -126,7 +141,8 @@ class OperationTokens:
         """Generate a token and store its hash in the transaction."""
         chars = TOKEN_CHARS - len(PREFIX)
         token = PREFIX + base64.urlsafe_b64encode(self._runtime.random_bytes(chars)).decode()[:chars]
-        txn.put(PATH, msgspec.msgpack.encode(StoredOperationToken(_hash(token), self._runtime.now_ms() + VALID_MS)))
+        stored = StoredOperationToken(_hash(token), self._runtime.now_ms() + VALID_MS, self._restored_at())
+        txn.put(PATH, msgspec.msgpack.encode(stored))
         self._log.record("operation_token_generated", token_id=_id(token))
         return token
 
@@ -142,6 +158,7 @@ class OperationTokens:
             stored is None
             or not hmac.compare_digest(stored.hash, _hash(token))
             or stored.expires_ms < self._runtime.now_ms()
+            or stored.restored_at not in (None, self._restored_at())
         ):
             raise PermissionDenied(
                 "the operation token is invalid or expired: generate one from this cluster's unseal keys with"

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from collections.abc import AsyncIterator
 
 import pytest
 from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
@@ -9,6 +10,7 @@ from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin.node_actions import Guard
+from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
@@ -152,6 +154,27 @@ def test_a_token_is_valid_in_one_cluster_until_it_expires_or_is_replaced_or_revo
         last = await london.operation_token()
         await london.recover("sys/recovery/revoke-token", dr_operation_token=last)
         assert not await accepts(london, last)
+
+    run_sites(test)
+
+
+def test_a_snapshot_does_not_make_a_token_valid_in_another_cluster() -> None:
+    async def test(london: Site, paris: Site) -> None:
+        token = await london.operation_token()
+
+        def request(site: Site) -> Request:
+            return Request(operation=Operation.READ, path="", token=site.token)
+
+        async def snapshot() -> AsyncIterator[bytes]:
+            async for part in london.cluster.running_node().snapshots.save(request(london)):
+                yield part.data
+
+        await paris.cluster.running_node().snapshots.restore(request(paris), snapshot(), force=True)
+        paris.cluster.shares = london.cluster.shares
+        await paris.cluster.unseal()
+        with pytest.raises(PermissionDenied):
+            await paris.recover("sys/recovery/revoke-token", dr_operation_token=token)
+        await paris.recover("sys/recovery/revoke-token")
 
     run_sites(test)
 
