@@ -117,6 +117,11 @@ def policy_without(effect: str) -> str:
     return render({f"{paths[0].partition('/')[0]}/*": CAPABILITIES, **{f"{path}*": ["sudo"] for path in paths}})
 
 
+def policy_with_only(capability: str) -> str:
+    """Return a policy that grants one capability everywhere, and lists the top folder."""
+    return render({"*": [capability, "sudo"], "secret/metadata/": ["list"]})
+
+
 def generate_policy(rng: random.Random) -> str:
     """Return one or two broad grants, and up to three other rules, for one mount."""
     mount = rng.choice(("secret", "transit"))
@@ -260,7 +265,8 @@ def oracle() -> Iterator[Oracle]:
 
 async def test_no_extension_route_achieves_an_effect_that_vault_denies(oracle: Oracle) -> None:
     world, rng, seen = World(), random.Random(1), set[str]()
-    policies = [*map(policy_without, IN_VAULT), *(generate_policy(rng) for _ in range(examples(150)))]
+    policies = [*map(policy_without, IN_VAULT), *map(policy_with_only, METHODS)]
+    policies += [generate_policy(rng) for _ in range(examples(150))]
     await world.reset(policies[0])
     for policy in policies:
         achieved = await world.effects(policy)
