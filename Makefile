@@ -25,7 +25,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication simulate-mistakes mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -95,7 +95,10 @@ simulate: dev ## run SEEDS=1000 cluster simulations (SEEDS=17:17 replays seed 17
 simulate-replication: dev ## run SEEDS=1000 simulations of four replicating clusters (SEEDS=17:17 replays seed 17)
 	@$(SIMULATE_REPLICATION) $(SEEDS)
 
-mutants-replication: dev ## inject nine known replication faults, and check that the simulation finds each from random seeds
+simulate-mistakes: dev ## run SEEDS=1000 simulations of an operator who sends any command at any time (SEEDS=17:17 replays seed 17)
+	@$(SIMULATE_REPLICATION) --scenario mistakes $(SEEDS)
+
+mutants-replication: dev ## inject known replication faults, and check that the simulation finds each from random seeds
 	@$(SIMULATE_REPLICATION) --mutants
 
 leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost or outlives its TTL, and report timings

@@ -7,32 +7,51 @@ from pathlib import Path
 from types import CodeType
 
 from mutants.catalogue import MUTANTS
+from mutants.reverted_fixes import REVERTED_FIXES
 
 ROOT = Path(__file__).resolve().parents[2]
 
 SEEDS_MAX = 300
 
 EXPECTED_VIOLATIONS = {
-    "replaced_keyring_is_discarded": ("keys", "health"),
-    "promotion_ignores_the_filter": ("promotion",),
-    "term_number_identifies_a_key": ("keys", "health"),
-    "no_operation_token_during_a_copy": ("recovery",),
-    "watch_position_of_own_log": ("watches",),
-    "unconfirmed_empty_write": ("writes", "secondary reads"),
-    "use_counted_after_the_primary": ("secondary writes",),
-    "local_part_skipped_on_retry": ("secondary writes",),
-    "periodic_work_is_not_fenced": ("fencing",),
+    "faults": {
+        "replaced_keyring_is_discarded": ("keys", "health"),
+        "promotion_ignores_the_filter": ("promotion",),
+        "term_number_identifies_a_key": ("keys", "health"),
+        "no_operation_token_during_a_copy": ("recovery",),
+        "watch_position_of_own_log": ("watches",),
+        "unconfirmed_empty_write": ("writes", "secondary reads"),
+        "use_counted_after_the_primary": ("secondary writes",),
+        "local_part_skipped_on_retry": ("secondary writes",),
+        "periodic_work_is_not_fenced": ("fencing",),
+    },
+    "mistakes": {
+        "fence_needs_a_token": ("recovery",),
+        "rebuilt_primary_is_followed": ("loss",),
+        "unrelated_primary_needs_no_confirmation": ("consent",),
+        "snapshot_replaces_the_identity": ("identity",),
+        "demotion_forgets_the_former_primary": ("announcement",),
+        "no_safety_copy": ("loss",),
+    },
 }
-"""For each mutant, the invariants whose violation counts as finding it."""
+"""For each scenario and mutant, the invariants whose violation counts as finding it."""
+
+
+def mutate(name: str) -> dict[Path, str]:
+    """Return the mutated text of each file that a mutant changes. Raises DoesNotApply."""
+    texts: dict[Path, str] = {}
+    for patch in REVERTED_FIXES.get(name) or [next(mutant for mutant in MUTANTS if mutant.name == name)]:
+        source = ROOT / patch.file
+        texts[source] = patch.applied(texts.get(source) or source.read_text())
+    return texts
 
 
 def install(name: str) -> None:
-    """Apply a mutant to its module when this process imports it. Call this before importing the product."""
-    mutant = next(mutant for mutant in MUTANTS if mutant.name == name)
-    source = mutant.source(ROOT)
-    code, get_code = compile(mutant.applied(source.read_text()), source, "exec"), SourceFileLoader.get_code
+    """Apply a mutant to its modules when this process imports them. Call this before importing the product."""
+    codes = {source: compile(text, source, "exec") for source, text in mutate(name).items()}
+    get_code = SourceFileLoader.get_code
 
     def get_mutated_code(loader: SourceFileLoader, module: str) -> CodeType | None:
-        return code if Path(loader.path).resolve() == source else get_code(loader, module)
+        return codes.get(Path(loader.path).resolve()) or get_code(loader, module)
 
     SourceFileLoader.get_code = get_mutated_code  # type: ignore[method-assign, assignment]

@@ -2,7 +2,8 @@
 
     simulate_replication.py 200          seeds 0 to 199
     simulate_replication.py 500:599      seeds 500 to 599; a single seed also prints its steps
-    simulate_replication.py --mutants    finds each of nine known faults from random seeds
+    simulate_replication.py --mutants    finds each known fault from random seeds
+    simulate_replication.py --scenario mistakes 200     the same in another scenario
 
 The exit code is 1 if a seed violates an invariant, or if no seed finds a mutant.
 """
@@ -11,12 +12,21 @@ from __future__ import annotations
 
 import argparse
 import gc
+import importlib
 import subprocess
 import sys
 import time
 from collections import Counter
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from mutants.replication_simulation import EXPECTED_VIOLATIONS, SEEDS_MAX, install
+
+if TYPE_CHECKING:
+    from support.replication_sim.runner import Result
+
+SCENARIOS = {"faults": "run", "mistakes": "mistakes.run"}
+"""The module of each scenario."""
 
 
 def parse_seeds(text: str) -> range:
@@ -24,10 +34,15 @@ def parse_seeds(text: str) -> range:
     return range(int(first), int(last) + 1) if separator else range(int(first))
 
 
-def run_seeds(seeds: range, *, keep_going: bool) -> int:
-    from support.replication_sim.run import run_seed
-
+def load_scenario(scenario: str) -> Callable[[int], Result]:
+    """Import a scenario, and with it the product. A mutant must be installed before that."""
+    run_seed = importlib.import_module(f"support.replication_sim.{SCENARIOS[scenario]}").run_seed
     gc.freeze()
+    return run_seed
+
+
+def run_seeds(scenario: str, seeds: range, *, keep_going: bool) -> int:
+    run_seed = load_scenario(scenario)
     counts: Counter[str] = Counter()
     began_s, failed, completed = time.process_time(), 0, 0
     for seed in seeds:
@@ -46,15 +61,13 @@ def run_seeds(seeds: range, *, keep_going: bool) -> int:
     return 1 if failed else 0
 
 
-def find_mutant(name: str, seeds: range) -> int:
+def find_mutant(scenario: str, name: str, seeds: range) -> int:
     """Run seeds with a mutant until one violates the expected invariant."""
     install(name)
-    from support.replication_sim.run import run_seed
-
-    gc.freeze()
+    run_seed = load_scenario(scenario)
     for count, seed in enumerate(seeds, 1):
         result = run_seed(seed)
-        if result.violation.partition(":")[0] in EXPECTED_VIOLATIONS[name]:
+        if result.violation.partition(":")[0] in EXPECTED_VIOLATIONS[scenario][name]:
             if len(seeds) == 1:
                 print("\n".join(result.trace))
             print(f"{name}: found in {count} seeds, by seed {seed}: {result.violation}", flush=True)
@@ -70,15 +83,24 @@ def main() -> int:
     parser.add_argument("seeds", nargs="?", default=str(SEEDS_MAX))
     parser.add_argument("--keep-going", action="store_true", help="run all seeds, and print one line for each failure")
     parser.add_argument("--mutants", action="store_true", help="search for each mutant, in a process of its own")
-    parser.add_argument("--mutant", choices=EXPECTED_VIOLATIONS, help="search for this mutant")
+    parser.add_argument("--mutant", help="search for this mutant of the scenario")
+    parser.add_argument("--scenario", choices=SCENARIOS, help="default: faults, and with --mutants all")
     arguments = parser.parse_args()
     gc.set_threshold(20_000)
     if arguments.mutants:
-        command = [sys.executable, __file__, arguments.seeds, "--mutant"]
-        return max(subprocess.run([*command, name], check=False).returncode != 0 for name in EXPECTED_VIOLATIONS)
-    if arguments.mutant:
-        return find_mutant(arguments.mutant, parse_seeds(arguments.seeds))
-    return run_seeds(parse_seeds(arguments.seeds), keep_going=arguments.keep_going)
+        searches = [
+            [sys.executable, __file__, arguments.seeds, "--scenario", scenario, "--mutant", name]
+            for scenario, names in EXPECTED_VIOLATIONS.items()
+            for name in names
+            if arguments.scenario in (None, scenario)
+        ]
+        return max(subprocess.run(search, check=False).returncode != 0 for search in searches)
+    scenario, seeds = arguments.scenario or "faults", parse_seeds(arguments.seeds)
+    if not arguments.mutant:
+        return run_seeds(scenario, seeds, keep_going=arguments.keep_going)
+    if arguments.mutant not in EXPECTED_VIOLATIONS.get(scenario, ()):
+        parser.error(f"the scenario {scenario} has no mutant {arguments.mutant}")
+    return find_mutant(scenario, arguments.mutant, seeds)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ import contextvars
 import random
 import shutil
 import tempfile
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
@@ -25,7 +25,7 @@ from support.replication_sim.network import Endpoint, Network
 import holdfast
 from holdfast.auth.approle import ApproleMethod
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication.records import Bookmark, Mode, ReplicationState
+from holdfast.cluster.replication.records import Bookmark, Mode, ReplicationState, Site
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.database import DatabaseEngine
@@ -48,7 +48,6 @@ _UNIX_TIME_S = 1_800_000_000.0
 _UNUSED_JOBS = (
     "certificate files",
     "standstill",
-    "clock",
     "disk",
     "certificates",
     "versions",
@@ -82,7 +81,7 @@ class _Unused:
     def on_reload(self, _listener: object) -> None:
         pass
 
-    stop = step = check = check_here = reload_if_changed = start
+    stop = step = check = check_here = reload_if_changed = note_request = start
     available_bytes = 0
 
 
@@ -93,7 +92,7 @@ class SimulatedNode(Node):
         self._cluster = cluster
         self.endpoint = Endpoint(cluster.network, cluster.name, Path(config.cluster.tls.ca_file).read_text())
         engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: cluster.database})))
-        with mock.patch.object(plugins, "ENGINES", engines):
+        with mock.patch.object(plugins, "ENGINES", engines[:1] if cluster.only_kv else engines):
             super().__init__(config, runtime)
 
     def _open_data_folder(self) -> None:
@@ -114,7 +113,8 @@ class SimulatedNode(Node):
 
     def _make_leader_loops(self) -> None:
         super()._make_leader_loops()
-        self._loops = [loop for loop in self._loops if loop._name not in _UNUSED_JOBS]
+        unused = _UNUSED_JOBS if len(self._cluster.members) > 1 else (*_UNUSED_JOBS, "clock")
+        self._loops = [loop for loop in self._loops if loop._name not in unused]
         for loop in self._loops:
             if loop._name in _SLOW_JOBS:
                 loop._rest = _rest_longer
@@ -138,6 +138,8 @@ class SimulatedNode(Node):
 class Cluster:
     """Starts and crashes a node, sends requests to it, and shows its replication state.
 
+    members: the nodes of the cluster. If there are several, each is an instance of this class.
+    only_kv: whether the node loads no other engine, which makes it start faster.
     node: None while the cluster is down.
     shares: the unseal keys that may be in force, newest first.
     """
@@ -146,9 +148,11 @@ class Cluster:
         self, name: str, *, folder: Path, network: Network, database: Database, rng: random.Random, trace: Trace
     ) -> None:
         self.name = name
+        self.members: tuple[str, ...] = (name,)
+        self.only_kv = False
         self.network = network
         self.database = database
-        self._folder = folder / name
+        self.folder = folder / name
         self._rng = rng
         self._trace = trace
         self._tasks: dict[asyncio.Task[Any], None] = {}
@@ -157,7 +161,8 @@ class Cluster:
         self._latest_node: SimulatedNode | None = None
         self._stopping: asyncio.Task[None] | None = None
         self.shares: list[str] = []
-        self._folder.mkdir()
+        self.before_crash: Callable[[], None] = lambda: None
+        self.folder.mkdir()
         network.clusters[name] = self
 
     def __str__(self) -> str:
@@ -185,14 +190,17 @@ class Cluster:
     async def start(self) -> None:
         """Start the node, sealed, and wait until it leads."""
         await self.wait_until_stopped()
-        tls, address = _create_certificates(self.name), f"{self.name}:8200"
-        member = InitialMember(node_id=self.name, cluster_address=address, api_address=address)
+        tls, address = _create_certificates(self.members[0]), f"{self.name}:8200"
+        members = tuple(
+            InitialMember(node_id=name, cluster_address=f"{name}:8200", api_address=f"{name}:8200")
+            for name in self.members
+        )
         config = NodeConfig(
             node_id=self.name,
-            cluster_name=self.name,
-            data_dir=str(self._folder),
+            cluster_name=self.members[0],
+            data_dir=str(self.folder),
             api=ApiConfig(bind=address, advertise=address, tls=tls),
-            cluster=ClusterConfig(bind=address, advertise=address, tls=tls, initial_members=(member,)),
+            cluster=ClusterConfig(bind=address, advertise=address, tls=tls, initial_members=members),
             seal=SealSettings(seal_on_quorum_loss=False),
         )
         clock, rng = asyncio.get_running_loop().time, random.Random(self._rng.random())
@@ -204,17 +212,23 @@ class Cluster:
             return node
 
         self.node = self._latest_node = await self.spawn(start())
+        self.node.endpoint.open_sessions()
         await self.wait_until_leading()
 
     async def wait_until_leading(self) -> None:
+        """Wait until the node leads, if it is its cluster's only one."""
+        if len(self.members) > 1:
+            return
         async with asyncio.timeout(30):
             while self.node is not None and not self.node._raft.status().ready:  # noqa: ASYNC110 - virtual time
                 await asyncio.sleep(0.05)
 
     def crash(self) -> None:
         """Cut the power: requests get no response, and writes that were not synced may be lost."""
+        self.before_crash()
         node, self.node = self.node, None
         if node is not None:
+            node.endpoint.close_sessions()
             for task in self._tasks:
                 task.cancel()
             self._stopping = self.spawn(self._stop(node))
@@ -222,6 +236,10 @@ class Cluster:
     async def _stop(self, node: SimulatedNode) -> None:
         await node._raft.stop()  # first, so that stopping the other components writes nothing
         await node._stop_parts()
+        if leftovers := asyncio.get_running_loop().tasks_of(self.name):  # such as shielded requests
+            for task in leftovers:
+                task.cancel()
+            await asyncio.wait(leftovers)
         self.journal = self.journal.crash(unsynced_kept=self._rng.randint(0, self.journal.unsynced_writes))
         self.home = self.home.crash(unsynced_kept=self._rng.randint(0, self.home.store.unsynced_writes))
 
@@ -234,6 +252,8 @@ class Cluster:
         self.crash()
         await self.wait_until_stopped()
         self.journal, self.home = MemoryStore(), MemoryHome()
+        shutil.rmtree(self.folder)
+        self.folder.mkdir()
         await self.start()
         created = await self.request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
         self.shares = created.data["keys"]
@@ -255,7 +275,10 @@ class Cluster:
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run work in the node and return its result. Raises OutcomeUnknown if the node crashes first."""
         task = self.spawn(work)
-        await asyncio.wait({task})
+        try:
+            await asyncio.wait({task})
+        finally:
+            task.cancel()  # a server cancels the request of a client that has left
         if task.cancelled():
             raise OutcomeUnknown(f"{self} crashed")
         return task.result()
@@ -285,8 +308,17 @@ class Cluster:
         return replication_state
 
     @property
+    def replicates(self) -> bool:
+        """Whether replication is enabled."""
+        return self._latest_node is not None and self._latest_node._replication.state_tracker.current is not None
+
+    @property
+    def site(self) -> Site:
+        return self.running_node()._replication.site()
+
+    @property
     def following(self) -> ReplicationState | None:
-        return self.replication_state.following
+        return self.replication_state.following if self.replicates else None
 
     @property
     def is_primary(self) -> bool:
@@ -302,7 +334,7 @@ class Cluster:
     def upstream(self) -> Cluster | None:
         """The cluster that this one replicates from."""
         site = None if self.following is None else self.following.primary
-        return None if site is None else self.network.clusters[site.name]
+        return None if site is None else self.network.clusters[next(iter(site.nodes))]
 
     @property
     def epoch(self) -> str:

@@ -32,7 +32,7 @@ from holdfast.core.plugin.helpers import due_index
 from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.core.watch import watches
 from holdfast.engines.database import DatabaseEngine
-from holdfast.server import node
+from holdfast.server import audit_settings, node
 
 REQUEST_WINDOW_S, REQUESTS_GONE_S = 6, 8
 """How long request IDs and unused keys are retained. The product's 120 s and 180 s would cost too much CPU time."""
@@ -67,6 +67,17 @@ class SimulationLoop(VirtualLoop):
     def __init__(self) -> None:
         super().__init__()
         self._skipping.select = self._skip  # type: ignore[method-assign]
+        self._owners: dict[asyncio.Task[Any], str] = {}
+
+    def create_task(self, coro: Any, *, context: contextvars.Context | None = None, **options: Any) -> Any:
+        task = super().create_task(coro, context=context, **options)
+        self._owners[task] = CLUSTER_NAME.get() if context is None else context.get(CLUSTER_NAME, "")
+        task.add_done_callback(self._owners.pop)
+        return task
+
+    def tasks_of(self, name: str) -> list[asyncio.Task[Any]]:
+        """Return the tasks of a cluster's process, other than the current one."""
+        return [task for task, owner in self._owners.items() if owner == name and task is not asyncio.current_task()]
 
     def _skip(self, timeout: float | None = None) -> list[Any]:
         """Advance the clock without a system call: there are no sockets and no threads to wait for."""
@@ -97,6 +108,8 @@ class Trace:
     def add_log_event(self, _logger: object, _level: str, fields: MutableMapping[str, Any]) -> Any:
         """Record a log event. This is a structlog processor."""
         event, cluster = fields.pop("event"), CLUSTER_NAME.get()
+        if event == "safety_copy_saved":
+            fields.clear()  # its name and size differ between runs
         if fields.pop("exc_info", None):
             fields["exception"] = "".join(traceback.format_exception(sys.exception()))
         self.add(f"      {cluster} logs {event} {' '.join(f'{name}={value}' for name, value in fields.items())}")
@@ -111,7 +124,8 @@ def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iter
     replacements: tuple[tuple[object, str, object], ...] = (
         (clock, "time", SimpleNamespace(monotonic=loop.time, clock_gettime=lambda _clock: loop.time())),
         (raft_node, "Worker", LoopWorker),
-        (node, "raft_timing", lambda _config: _RAFT_TIMING),
+        (node, "raft_timing", lambda config: _RAFT_TIMING if len(config.cluster.initial_members) == 1 else Timing()),
+        (audit_settings, "_drill_device", lambda _folder: None),  # a file device needs a thread
         (Pattern, "compile", _compile_pattern),
         (receiver, "RETRY_DELAY_S", 0.5),
         (fencing, "SIDE_EFFECT_S", 5.0),

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 from support.replication_sim.cluster import Cluster
 from support.replication_sim.network import LATENCY_S_MAX
-from support.replication_sim.world import NotApplicable, World
+from support.replication_sim.world import BaseWorld, NotApplicable, World
 
 from holdfast.cluster.replication import wire
 
@@ -16,17 +16,17 @@ WRITE_CALLS = (wire.PROPOSE,)
 COPY_CALLS = (wire.COMPARE, wire.READ)
 
 
-def crash_cluster(world: World, cluster: Cluster) -> None:
+def crash_cluster(world: BaseWorld, cluster: Cluster) -> None:
     world.trace.add(f"  {cluster} crashes")
     cluster.crash()
 
 
-def isolate_cluster(world: World, cluster: Cluster) -> None:
+def isolate_cluster(world: BaseWorld, cluster: Cluster) -> None:
     world.trace.add(f"  {cluster} is cut off")
     world.network.cut |= {frozenset((cluster.name, other.name)) for other in world.clusters}
 
 
-async def start_cluster(world: World, cluster: Cluster) -> None:
+async def start_cluster(world: BaseWorld, cluster: Cluster) -> None:
     """Start and unseal a cluster, as far as that is needed."""
     if not cluster.unsealed:
         world.trace.add(f"  {cluster} is started and unsealed")
@@ -86,7 +86,7 @@ async def interference(
 # Steps
 
 
-async def crash(world: World) -> None:
+async def crash(world: BaseWorld) -> None:
     cluster = world.pick(lambda cluster: cluster.node is not None)
     crash_cluster(world, cluster)
     if world.chance(0.5):
@@ -96,11 +96,11 @@ async def crash(world: World) -> None:
             await start_cluster(world, cluster)
 
 
-async def restart(world: World) -> None:
+async def restart(world: BaseWorld) -> None:
     await start_cluster(world, world.pick(lambda cluster: not cluster.unsealed))
 
 
-async def partition(world: World) -> None:
+async def partition(world: BaseWorld) -> None:
     first, second = world.rng.sample(world.clusters, 2)
     if world.chance(0.7):
         isolate_cluster(world, first)
@@ -109,17 +109,17 @@ async def partition(world: World) -> None:
         world.network.cut.add(frozenset((first.name, second.name)))
 
 
-async def reconnect(world: World) -> None:
+async def reconnect(world: BaseWorld) -> None:
     if not world.network.cut:
         raise NotApplicable
     world.trace.add("  all links work again")
     world.network.cut.clear()
 
 
-async def change_latency(world: World) -> None:
+async def change_latency(world: BaseWorld) -> None:
     world.network.latency_s = world.rng.choice([0.005, 0.05, LATENCY_S_MAX])
     world.trace.add(f"  the latency is {world.network.latency_s} s")
 
 
-async def wait(world: World) -> None:
+async def wait(world: BaseWorld) -> None:
     await asyncio.sleep(world.rng.choice([0.5, 1, 2, 6]))

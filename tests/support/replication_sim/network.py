@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import random
-from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections import defaultdict, deque
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from holdfast.cluster.peer.calls import Handler
+from holdfast.cluster.peer.links import OnMessage, OnSession
 from holdfast.proto.errors import OutcomeUnknown, Unavailable
 
 if TYPE_CHECKING:
     from support.replication_sim.cluster import Cluster
 
 LATENCY_S_MAX = 0.25
+PEER_LATENCY_S = 0.001
 
 
 class Network:
@@ -41,11 +45,20 @@ class Network:
         delivered = await self._transmit(caller.name, target, name)
         if not delivered or cluster.node is None or caller.authority not in cluster.node.endpoint.trusted:
             raise Unavailable(f"{target} is unreachable")
-        handler = cluster.node.endpoint.handlers[name]
-        serving = cluster.spawn(handler(caller.name, payload))
+        return await self._serve(caller.name, cluster, cluster.node.endpoint.handlers[name], name, payload)
+
+    async def call_member(self, caller: str, target: str, name: str, payload: bytes) -> bytes:
+        """Deliver a request and its response between the nodes of one cluster."""
+        member = self.clusters[target]
+        if not await self._transmit(caller, target, name) or member.node is None:
+            raise Unavailable(f"{target} is unreachable")
+        return await self._serve(caller, member, member.node.endpoint.member_handlers[name], name, payload)
+
+    async def _serve(self, caller: str, cluster: Cluster, handler: Handler, name: str, payload: bytes) -> bytes:
+        serving = cluster.spawn(handler(caller, payload))
         await asyncio.wait({serving})  # a caller that gives up does not cancel the handler
-        if serving.cancelled() or not await self._transmit(caller.name, target, name):
-            raise OutcomeUnknown(f"the connection to {target} was lost")
+        if serving.cancelled() or not await self._transmit(caller, cluster.name, name):
+            raise OutcomeUnknown(f"the connection to {cluster} was lost")
         return serving.result()
 
     async def _transmit(self, caller: str, target: str, name: str) -> bool:
@@ -57,7 +70,7 @@ class Network:
 
 
 class Endpoint:
-    """Replaces the PeerNetwork of a cluster's only node."""
+    """Replaces the PeerNetwork of a node."""
 
     def __init__(self, network: Network, name: str, authority: str) -> None:
         self._network = network
@@ -65,6 +78,10 @@ class Endpoint:
         self.authority = authority.strip()
         self.trusted = ""
         self.handlers: dict[str, Handler] = {}
+        self.member_handlers: dict[str, Handler] = {}
+        self._peers: list[str] = []
+        self._sessions: dict[str, Endpoint] = {}
+        self._in_flight: defaultdict[str, deque[Callable[[], None]]] = defaultdict(deque)
 
     def trust(self, authorities: str) -> None:
         self.trusted = authorities
@@ -75,14 +92,51 @@ class Endpoint:
     def remote(self, authorities: str, nodes: Mapping[str, str]) -> Connection:
         return Connection(self._network, self, tuple(nodes))
 
-    def bind(self, **callbacks: Any) -> None:
-        """Do nothing: the node has no Raft peers."""
+    # The other nodes of the same cluster
+
+    def bind(self, *, on_message: OnMessage, on_connected: OnSession, on_disconnected: OnSession) -> None:
+        self._on_message, self._on_connected, self._on_disconnected = on_message, on_connected, on_disconnected
+        self._context = contextvars.copy_context()
 
     def set_peers(self, peers: Mapping[str, str], guests: Collection[str] = ()) -> None:
-        assert set(peers) <= {self.name}
+        self._peers = [name for name in peers if name != self.name]
+
+    def open_sessions(self) -> None:
+        """Connect to the peers that are running."""
+        for name in self._peers:
+            if (node := self._network.clusters[name].node) is not None:
+                for first, second in ((self, node.endpoint), (node.endpoint, self)):
+                    first._sessions[second.name] = second
+                    first._context.run(first._on_connected, second.name)
+
+    def close_sessions(self) -> None:
+        for peer in self._sessions.values():
+            del peer._sessions[self.name]
+            peer._context.run(peer._on_disconnected, self.name)
+        self._sessions.clear()
+
+    def send(self, node_id: str, payload: bytes) -> bool:
+        """Send a Raft message. Those that are in flight when either node crashes are lost."""
+        peer = self._sessions.get(node_id)
+        if peer is None:
+            return False
+
+        def deliver() -> None:
+            peer._in_flight[self.name].popleft()()
+
+        def receive() -> None:
+            if self._sessions.get(node_id) is peer:
+                peer._on_message(self.name, payload)
+
+        peer._in_flight[self.name].append(receive)  # timers of the same instant fire in no fixed order
+        asyncio.get_running_loop().call_later(PEER_LATENCY_S, deliver, context=peer._context)
+        return True
 
     def serve(self, name: str, handler: Handler) -> None:
-        """Do nothing: no other member calls."""
+        self.member_handlers[name] = handler
+
+    async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
+        return await _within(timeout_s, node_id, self._network.call_member(self.name, node_id, name, payload))
 
     def serve_joining(self, name: str, handler: Handler) -> None:
         """Do nothing: no node joins."""
@@ -103,11 +157,15 @@ class Connection:
         self.nodes = nodes
 
     async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-        try:
-            async with asyncio.timeout(timeout_s):
-                return await self._network.call(self._caller, node_id, name, payload)
-        except TimeoutError:
-            raise OutcomeUnknown(f"{node_id} did not respond in time") from None
+        return await _within(timeout_s, node_id, self._network.call(self._caller, node_id, name, payload))
 
     async def close(self) -> None:
         """Do nothing: there is no socket."""
+
+
+async def _within(timeout_s: float, node_id: str, call: Awaitable[bytes]) -> bytes:
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await call
+    except TimeoutError:
+        raise OutcomeUnknown(f"{node_id} did not respond in time") from None

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import traceback
-from collections import Counter
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from unittest import mock
 
 from support.replication_sim import clients, faults, operators, recovery, topology, watcher
 from support.replication_sim.checks import check_keys
 from support.replication_sim.database import PLUGIN
-from support.replication_sim.environment import SimulationLoop, Trace, Violation, simulated_environment
+from support.replication_sim.runner import Result, simulate
 from support.replication_sim.world import FILTERED_MOUNTS, FILTERS_PATH, NotApplicable, World, describe
 
 from holdfast.proto.errors import Conflict, FailedPrecondition, OutcomeUnknown, Unavailable
-from holdfast.server.replication import activation
 
 STEP_COUNT = 20
 
@@ -56,49 +51,15 @@ STEPS: dict[Callable[[World], Awaitable[None]], int] = {
 _ALWAYS_ENABLED = (clients.write_secret, faults.restart)
 
 
-@dataclass(frozen=True)
-class Result:
-    """violation: empty if every invariant held. counts: how often each step and each notable event happened."""
-
-    seed: int
-    violation: str
-    trace: list[str]
-    counts: Counter[str]
-
-    def report(self) -> str:
-        """Return the steps of a failed run, its violation, and the command that replays it."""
-        replay = f"make simulate-replication SEEDS={self.seed}:{self.seed}"
-        return "\n".join((*self.trace, f"seed {self.seed}: {self.violation}", f"replay: {replay}"))
-
-
 def run_seed(seed: int) -> Result:
-    with asyncio.Runner(loop_factory=SimulationLoop) as runner:
-        loop = runner.get_loop()
-        trace = Trace(loop)
-        with simulated_environment(loop, trace) as folder:
-            world = World(seed, folder, trace)
-            with mock.patch.object(activation, "activate", topology.activate_over(world)):
-                violation = runner.run(_run(world))
-    return Result(seed, violation, trace.lines, world.counts)
+    return simulate(seed, World, _run, "simulate-replication")
 
 
-async def _run(world: World) -> str:
-    try:
-        await _set_up(world)
-        await _take_steps(world)
-        world.trace.add("final recovery")
-        await recovery.recover(world)
-        world.raise_violations()
-    except Violation as violation:
-        return str(violation)
-    except Exception as error:  # noqa: BLE001 - reported with the steps that led to it
-        world.trace.add(traceback.format_exc())
-        return next(iter(world.trace.violations), f"unexpected {type(error).__name__}: {error}")
-    finally:
-        for cluster in world.clusters:
-            cluster.crash()
-            await cluster.wait_until_stopped()
-    return ""
+async def _run(world: World) -> None:
+    await _set_up(world)
+    await _take_steps(world)
+    world.trace.add("final recovery")
+    await recovery.recover(world)
 
 
 async def _take_steps(world: World) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from support.replication_sim.checks import check_keys, check_use_limits, find_lag
 from support.replication_sim.cluster import Cluster
-from support.replication_sim.environment import Violation
+from support.replication_sim.environment import CLUSTER_NAME, Violation
 from support.replication_sim.faults import (
     COPY_CALLS,
     crash_cluster,
@@ -19,7 +19,7 @@ from support.replication_sim.faults import (
     start_cluster,
 )
 from support.replication_sim.model import State, allows, to_state
-from support.replication_sim.world import FILTERED_MOUNTS, NotApplicable, World, describe
+from support.replication_sim.world import FILTERED_MOUNTS, BaseWorld, NotApplicable, World, describe
 
 from holdfast.client.cli.operator.keys import decode_token
 from holdfast.cluster.replication.records import Mode
@@ -39,12 +39,12 @@ from holdfast.server.replication.secondary_token import SecondaryToken
 _COMMAND_S = 30.0
 
 
-def activate_over(world: World) -> Callable[..., Any]:
+def activate_over(world: BaseWorld) -> Callable[..., Any]:
     """Return a replacement for the HTTPS request that redeems a secondary token."""
 
     async def activate(token: SecondaryToken, request: activation.ActivationRequest, **_options: object) -> Any:
         primary = world.network.clusters[token.addresses[0].partition(":")[0]]
-        if not world.network.connects(primary.name, request.site.name):
+        if not world.network.connects(primary.name, CLUSTER_NAME.get()):
             raise Unavailable(f"{primary} is unreachable")
         response = await primary.request("update", activation.PATH, {"request": activation.pack(request)})
         return msgspec.msgpack.decode(base64.b64decode(response.data["answer"]), type=activation.ActivationResponse)

@@ -68,40 +68,23 @@ def api_path(secret: str, kind: str = "data") -> str:
     return f"{mount}/{kind}/{name}"
 
 
-class World:
-    """The state of one run.
+class BaseWorld:
+    """The clusters of one run, their network and the random choices.
 
-    mounts: the shared KV mounts that clients use. removable: those that a step created.
-    removed: the mounts that may have been removed in some history.
-    local_secrets: the acknowledged contents of rome's local mount.
-    topology_changes: the promotions, demotions and revocations since all clusters last converged.
     counts: how often each step and each notable event happened.
     """
 
-    def __init__(self, seed: int, folder: Path, trace: Trace) -> None:
+    def __init__(self, seed: int, folder: Path, trace: Trace, names: Sequence[str]) -> None:
         self.rng = random.Random(seed)
         self.trace = trace
-        self.model = Model()
         self.network = Network(random.Random(self.rng.random()))
         self.database = Database(self._check_database_change)
         self.clusters = [
             Cluster(name, folder=folder, network=self.network, database=self.database, rng=self.rng, trace=trace)
-            for name in ("london", "paris", "berlin", "rome")
+            for name in names
         ]
-        self.london, self.paris, self.berlin, self.rome = self.clusters
-        self.root_tokens: list[str] = []
-        self.mounts = ["secret/", *FILTERED_MOUNTS]
-        self.removable: list[str] = []
-        self.removed: set[str] = set()
-        self.local_secrets: dict[str, Value] = {}
-        self.snapshots: dict[str, Snapshot] = {}
-        self.watcher: Watcher | None = None
-        self.has_static_role = False
-        self.topology_changes: list[str] = []
         self.counts: Counter[str] = Counter()
         self._numbers = itertools.count(1)
-
-    # Choices
 
     def pick(self, condition: Callable[[Cluster], object]) -> Cluster:
         """Return a random cluster that meets a condition. Raises NotApplicable."""
@@ -110,22 +93,11 @@ class World:
             raise NotApplicable
         return self.rng.choice(candidates)
 
-    def pick_primary(self) -> Cluster:
-        return self.pick(lambda cluster: cluster.unsealed and cluster.is_primary)
-
-    def pick_serving(self) -> Cluster:
-        return self.pick(lambda cluster: cluster.serves)
-
     def chance(self, probability: float) -> bool:
         return self.rng.random() < probability
 
     def unique(self, prefix: str) -> str:
         return f"{prefix}{next(self._numbers)}"
-
-    def history_of(self, cluster: Cluster) -> History:
-        return self.model.histories[cluster.epoch]
-
-    # Time
 
     async def wait_until(self, condition: Callable[[], object], timeout_s: float) -> bool:
         """Wait in virtual time, and return whether the condition came true."""
@@ -140,6 +112,44 @@ class World:
     def raise_violations(self) -> None:
         if self.trace.violations:
             raise Violation(self.trace.violations[0])
+
+    def _check_database_change(self, name: str) -> None:
+        """Check that a cluster may set a database password."""
+
+
+class World(BaseWorld):
+    """The state of one run with a careful operator.
+
+    mounts: the shared KV mounts that clients use. removable: those that a step created.
+    removed: the mounts that may have been removed in some history.
+    local_secrets: the acknowledged contents of rome's local mount.
+    topology_changes: the promotions, demotions and revocations since all clusters last converged.
+    """
+
+    def __init__(self, seed: int, folder: Path, trace: Trace) -> None:
+        super().__init__(seed, folder, trace, ("london", "paris", "berlin", "rome"))
+        self.model = Model()
+        self.london, self.paris, self.berlin, self.rome = self.clusters
+        self.root_tokens: list[str] = []
+        self.mounts = ["secret/", *FILTERED_MOUNTS]
+        self.removable: list[str] = []
+        self.removed: set[str] = set()
+        self.local_secrets: dict[str, Value] = {}
+        self.snapshots: dict[str, Snapshot] = {}
+        self.watcher: Watcher | None = None
+        self.has_static_role = False
+        self.topology_changes: list[str] = []
+
+    # Choices
+
+    def pick_primary(self) -> Cluster:
+        return self.pick(lambda cluster: cluster.unsealed and cluster.is_primary)
+
+    def pick_serving(self) -> Cluster:
+        return self.pick(lambda cluster: cluster.serves)
+
+    def history_of(self, cluster: Cluster) -> History:
+        return self.model.histories[cluster.epoch]
 
     # Requests
 

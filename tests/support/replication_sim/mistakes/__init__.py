@@ -1,0 +1,1 @@
+"""The scenario in which the operator makes mistakes (`tests/simulation/DESIGN.md`)."""
