@@ -1256,8 +1256,10 @@ class Raft(Chassis):
         """
         restoration = restore.decode(entry)
         if not restoration.allowed(self.machine):
-            self.machine.apply([entry])
+            chunk = self.machine.apply([entry])
             self.applied = entry.index
+            if self.on_entries is not None:
+                self.on_entries([entry], chunk.outcomes)
             _log.warning("restore_refused", index=entry.index)
             self.barriers.applied(self.applied)
             self.restores.refused(entry.index)

@@ -174,8 +174,10 @@ class Transitions(Secondaries):
 
     def _divergence(self, part: ReplicationState, known: Sequence[Epoch], timeline: Timeline) -> Divergence:
         """Compare the timeline of this cluster's data with that of a cluster that it is about to follow."""
-        state, leads = self._raft.state, part.role is Role.PRIMARY
-        ours = timelines.own(state) if leads else timelines.received(state, self._receiver.bookmark)
+        state, bookmark = self._raft.state, self._receiver.bookmark
+        # A superseded primary still has the data of its own log, and may be sent another announcement.
+        leads = part.role is Role.PRIMARY or (part.superseded is not None and bookmark is None)
+        ours = timelines.own(state) if leads else timelines.received(state, bookmark)
         divergence = timelines.compare(ours, timeline, same_epoch=part.epoch.id == known[-1].id)
         if not leads and self._receiver.forked and not divergence.shared and part.epoch.id == known[-1].id:
             return Divergence(after=0)

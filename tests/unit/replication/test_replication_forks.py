@@ -109,8 +109,11 @@ async def test_secondary_stops_at_a_fork_and_its_promotion_retains_the_primarys_
         assert (await london.get("shared/lost"), retained(london)) == (b"1", {"new"})
 
 
+@pytest.mark.parametrize("announcements", [1, 2])
 @virtual
-async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_primarys_writes(tmp_path: Path) -> None:
+async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_primarys_writes(
+    announcements: int, tmp_path: Path
+) -> None:
     async with keyed_clusters("London", "Paris") as (london, paris):
         await paris.follow(london)
         lose = await rebuild(london, tmp_path)
@@ -120,7 +123,8 @@ async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_pri
         await asyncio.sleep(10)
         promoted, old = paris.parts["a"], london.parts["a"].transitions
         epochs, timeline = promoted.state_tracker.current.epochs, timelines.own(paris.raft.state)
-        await old.superseded(promoted.site(), epochs, "london", Mode.DR, timeline)
+        for _ in range(announcements):
+            await old.superseded(promoted.site(), epochs, "london", Mode.DR, timeline)
         await old.follow(promoted.site(), epochs, "london", timeline=timeline)
         assert "new" in retained(london)
 

@@ -7,14 +7,14 @@ from typing import Any
 import pytest
 from support.connected_clusters import primary_and_secondary
 from support.keyed_clusters import KeyedCluster, keyed_clusters
-from support.keyed_restores import force_restore, save
+from support.keyed_restores import force_restore, restore, save
 from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver
 from holdfast.cluster.replication.records import Filter, Mode, ReplicationState
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
-from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unavailable
+from holdfast.proto.errors import Conflict, FailedPrecondition, PermissionDenied, Unavailable
 from holdfast.server.replication.revocation import revoke_secondary
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
@@ -198,3 +198,26 @@ async def test_a_secondary_above_the_level_of_its_primary_writes_no_shared_data(
         await set_level(primary.cluster, max(FeatureLevel))
         await asyncio.sleep(2)
         await secondary.ask("update", "secret/data/x", {"data": {"a": "1"}})
+
+
+@virtual
+async def test_the_feed_continues_after_a_restore_that_conflicted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with keyed_clusters("London", "Paris") as (london, paris):
+        await paris.follow(london)
+        commit = london.raft.restore
+
+        async def rotate_first(*arguments: Any, **options: Any) -> int:
+            await london.rotate()
+            return await commit(*arguments, **options)
+
+        monkeypatch.setattr(london.raft, "restore", rotate_first)
+        progress = paris.parts["a"].receiver.progress
+        compared = progress.compared
+        with pytest.raises(Conflict):
+            await restore(london, await save(london), tmp_path)
+        for value in (b"1", b"2"):
+            await london.put("shared/later", value)
+            await paris.catch_up(london)
+        assert (await paris.get("shared/later"), progress.compared) == (b"2", compared)
