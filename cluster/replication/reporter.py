@@ -109,7 +109,7 @@ class Reporter:
             )
             responses = await self._report_to_all(primary, report)
             newest = max(responses, key=lambda one: one.head, default=None)
-            if newest is not None:
+            if newest is not None and newest.head >= report.index:  # otherwise its settings may be outdated
                 await self._on_reported(newest)
         return max(0.0, EVERY_S - (self._runtime.monotonic() - now_s))
 

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from support.keyed_clusters import KeyedCluster, keyed_clusters
@@ -12,7 +13,8 @@ from support.memory_store import MemoryStore
 from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
-from holdfast.cluster.replication import timelines, unsent
+from holdfast.cluster.replication import forks, timelines, unsent
+from holdfast.cluster.replication.receiver import StateChanged
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.timeline_writer import TimelineWriter
 
@@ -142,6 +144,23 @@ async def test_update_primary_retains_what_the_primary_lost(prepare: Prepare, no
         await follow_again(paris, london, Mode.DR)
         assert (await paris.get("shared/new"), retained(paris)) == (b"2", {"lost"})
         assert not paris.parts["a"].receiver.forked
+
+
+@each_loss
+@virtual
+async def test_forked_primary_does_not_bring_back_a_revoked_sibling(prepare: Prepare, tmp_path: Path) -> None:
+    async with keyed_clusters("London", "Paris", "Oslo") as (london, paris, oslo):
+        await paris.follow(london)
+        await oslo.follow(london)
+        lose = await prepare(london, tmp_path)
+        await london.parts["a"].transitions.revoke("Oslo")
+        await asyncio.sleep(200)
+        await fork(london, paris, lose, writes=1)
+        with mock.patch.object(forks, "check_feed", side_effect=StateChanged):  # the report comes first
+            london.reconnect(paris)
+            await asyncio.sleep(5)
+        await stops(paris)
+        assert paris.parts["a"].state_tracker.current.siblings == ()
 
 
 @each_loss
