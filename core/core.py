@@ -123,6 +123,9 @@ this limit the client would time out first and never learn the cause.
 _UNDELIVERED = (NotLeader, NoLeader, Unavailable)
 """Errors (these exact classes) after which a forwarded request was certainly not appended and may be retried."""
 
+_IS_AUDITED = "is-audited"
+"""The cache name of whether an audit device is enabled. Without one, a write saves the cost of its own task."""
+
 _REJECTED_BY = "rejected_by"
 """The error detail that distinguishes the leader's own Unavailable from a request that never reached the leader."""
 
@@ -743,7 +746,11 @@ class Core:
 
     async def _commit(self, call: Call) -> Response:
         """Commit a write here and audit its outcome. Once an audited write is proposed, its caller cannot cancel it."""
-        if not (await self._audit.current(call.begun or self._committer.transaction())).active:
+        if (is_audited := self._cache.value(_IS_AUDITED)) is None:
+            txn = self._committer.transaction()
+            is_audited = (await self._audit.current(txn)).active
+            txn.cache_put(_IS_AUDITED, is_audited)
+        if not is_audited:
             return await self._audited(call, self._writes.commit(call))
         return await self._shield.run(lambda: self._audited(call, self._writes.commit(call)), lambda: call.proposed)
 

@@ -202,3 +202,19 @@ async def test_search_between_releases_with_three_and_four_outcomes(monkeypatch:
     result = await peers.search("n2", "u", query, 1.0)
     assert result.buckets == {0: [1, 2, 3, 0]}
     assert [(gap.node, gap.reason) for gap in result.gaps] == [("n2", GapReason.OLDER_RELEASE)]
+
+
+async def test_first_write_after_a_device_is_enabled_outlives_its_caller(tmp_path: Path) -> None:
+    async with audited_node(None) as node:
+        await node.ask("update", "secret/data/before", VALUE)
+        await node.ask("update", "sys/audit/file", {"options": {"file_path": f"{tmp_path}/audit.log"}})
+        writer = asyncio.ensure_future(node.ask("update", "secret/data/after", VALUE))
+
+        async def disconnect() -> None:
+            writer.cancel()
+            await asyncio.wait([writer])
+
+        node.before_write(disconnect)
+        await asyncio.wait([writer])
+        await asyncio.gather(*node.core._shield._detached)
+        assert [entry["outcome"] for entry in (await node.search(path="secret/data/after"))["entries"]] == ["success"]
