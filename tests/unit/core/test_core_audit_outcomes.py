@@ -217,4 +217,5 @@ async def test_first_write_after_a_device_is_enabled_outlives_its_caller(tmp_pat
         node.before_write(disconnect)
         await asyncio.wait([writer])
         await asyncio.gather(*node.core._shield._detached)
+        node.time += 1
         assert [entry["outcome"] for entry in (await node.search(path="secret/data/after"))["entries"]] == ["success"]
