@@ -15,7 +15,7 @@ from holdfast.core.tokens.entries import TokenEntry
 from holdfast.proto.errors import Overloaded
 from holdfast.storage.decoding import FORMAT, decode_record
 
-_NAME = "revoked-prefixes"
+NAME = "revoked-prefixes"
 
 BYTES_MAX = 256 * 1024
 """The maximum size of the record, which holds several thousand typical prefixes."""
@@ -56,7 +56,7 @@ class RevokedPrefixes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_revocable(entry: TokenEntry) -> bool:
-    """Return whether a token can be revoked by prefix. In Vault, batch and non-expiring tokens have no lease."""
+    """Return whether a token can be revoked by prefix. Batch and non-expiring tokens cannot."""
     return bool(entry.ttl_s) and entry.type != "batch"
 
 
@@ -67,7 +67,7 @@ def is_below(path: str, prefix: str) -> bool:
 
 async def load(view: StorageView) -> RevokedPrefixes:
     """Return the record of a namespace's token store."""
-    return await view.parsed(_NAME, _decode)
+    return await view.parsed(NAME, decode)
 
 
 def save(view: StorageView, revoked: RevokedPrefixes) -> None:
@@ -77,8 +77,9 @@ def save(view: StorageView, revoked: RevokedPrefixes) -> None:
         raise Overloaded(
             "too many token revocations by prefix await their cleanup: retry shortly, or revoke a shorter prefix"
         )
-    view.put(_NAME, record)
+    view.put(NAME, record)
 
 
-def _decode(record: bytes | None) -> RevokedPrefixes:
+def decode(record: bytes | None) -> RevokedPrefixes:
+    """Decode the stored record, which may be absent. Raises Corruption."""
     return decode_record(record, RevokedPrefixes, "the record of revoked token prefixes") or RevokedPrefixes()

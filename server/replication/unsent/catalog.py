@@ -206,7 +206,9 @@ class Catalog:
             elif path.startswith("child/"):
                 indexes[path.rpartition("/")[2]].append(f"{area}/{path}")
         found: list[Change] = []
-        for token_hash in (path.removeprefix("id/") for path in paths if path.startswith("id/")):
+        revoked = credentials.pending_revocations(self._retained, area)
+        changed = [path.removeprefix("id/") for path in paths if path.startswith("id/")]
+        for token_hash in dict.fromkeys(changed + await credentials.find_revoked(self._retained, area, revoked, txn)):
             path = f"{area}/id/{token_hash}"
             if (record := self._retained.value(path) or await txn.get(path)) is None:
                 continue
@@ -214,7 +216,7 @@ class Catalog:
             access_key = f"{area}/access-key/{tokens.access_key_name(tokens.AuthenticatedToken(token_hash, entry))}"
             if access_key in self._retained.entries:
                 indexes[token_hash].append(access_key)
-            plan = partial(credentials.plan_token, self._retained, area, token_hash, indexes[token_hash])
+            plan = partial(credentials.plan_token, self._retained, area, revoked, token_hash, indexes[token_hash])
             api_path = f"{scope.path}auth/token/accessors/{entry.accessor}"
             change = self._change(api_path, "token", partial(self._plan_in_namespace, scope, plan))
             had_parent = any(index.startswith(f"{area}/child/") for index in indexes[token_hash])

@@ -7,36 +7,77 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import entries as lease_entries
 from holdfast.core.leases import store as leases
 from holdfast.core.tokens import entries as token_entries
+from holdfast.core.tokens import revoked_prefixes, tidy
 from holdfast.core.tokens import store as tokens
+from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
 from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, Plan
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
 
+def pending_revocations(retained: Retained, store: str) -> RevokedPrefixes:
+    """Return the unreplicated revocations by prefix whose tokens the former primary had not deleted yet."""
+    return revoked_prefixes.decode(retained.value(f"{store}/{revoked_prefixes.NAME}"))
+
+
+async def find_revoked(retained: Retained, store: str, revoked: RevokedPrefixes, txn: Transaction) -> list[str]:
+    """Return the hashes of the primary's tokens that unreplicated revocations by prefix cover.
+
+    The two clusters count generations separately after the promotion, so the record itself cannot be re-applied.
+    """
+    view, found = txn.view(store), list[str]()
+
+    async def scan_page(after: str) -> str:
+        hashes, after = await tidy.page(view, after)
+        for position, token_hash in enumerate(hashes, 1):
+            await throttle(position)
+            entry = await tokens.entry_at(view, token_hash)
+            if entry is not None and revoked.covers(entry) and not retained.since_promotion(entry.created):
+                found.append(token_hash)
+        return after
+
+    cursor = ""
+    while revoked.prefixes and (cursor := await txn.unchecked(scan_page(cursor))):
+        pass
+    return found
+
+
 async def plan_token(
-    retained: Retained, store: str, token_hash: str, indexes: Sequence[str], txn: Transaction
+    retained: Retained, store: str, revoked: RevokedPrefixes, token_hash: str, indexes: Sequence[str], txn: Transaction
 ) -> Plan | None:
     """Plan how to re-apply an unreplicated change to a token.
 
     store: the storage path of the namespace's tokens.
+    revoked: the result of `pending_revocations`.
     indexes: the retained records that point to the token.
     """
     path = f"{store}/id/{token_hash}"
     record, present_record = retained.value(path), await txn.get(path)
-    if record == present_record:
-        return None
+    ours = None if record is None else token_entries.decode(record)
     present = None if present_record is None else token_entries.decode(present_record)
+    if ours is not None and revoked.covers(ours):
+        ours = None
+    elif ours is not None and ours.generation:
+        # With a generation that the primary has not reached, the token would survive the next revocation there.
+        newest = await revoked_prefixes.load(txn.view(store)) if present is None else present
+        ours = replace(ours, generation=min(ours.generation, newest.generation or 0) or UNSET)
+    if ours == present:
+        return None
     renewed = present is not None and retained.since_promotion(present.renewed)
-    if record is None:
+    if ours is None:
         assert present is not None
         known = tokens.AuthenticatedToken(token_hash, present)
         conflict = "it was renewed at the primary, and may only have expired here" if renewed else ""
         return Plan("revoke", conflict, edit=lambda txn: tokens.revoke(txn.view(store), known))
-    ours = token_entries.decode(record)
-    plan = Plan("write", writes={index: retained.value(index) for index in indexes} | {path: record})
+    writes = {index: retained.value(index) for index in indexes}
+    plan = Plan("write", writes=writes | {path: token_entries.encode(ours)})
     if present is None:
         if not any(index.startswith(f"{store}/accessor/") for index in indexes):
             return None  # created before the fork, so the primary has revoked it

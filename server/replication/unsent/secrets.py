@@ -29,10 +29,14 @@ META = "meta/"
 
 
 class _PlannedView:
-    """The part of a storage view that removing a secret needs. It reads the present state and writes to a plan."""
+    """The part of a storage view that removing data needs. It writes to a plan, and reads the state after the plan."""
 
     def __init__(self, view: StorageView, plan: Plan) -> None:
-        self.get, self.put, self.delete = view.get, plan.put, plan.delete
+        self._view, self._plan = view, plan
+        self.put, self.delete = plan.put, plan.delete
+
+    async def get(self, path: str) -> bytes | None:
+        return self._plan.writes[path] if path in self._plan.writes else await self._view.get(path)
 
 
 @dataclass(frozen=True)
@@ -103,7 +107,7 @@ class RetainedSecret:
             self._replace(plan, ours, present)
         else:
             plan.conflict = MAYBE_REMOVED_AT_PRIMARY if present is None else CHANGED_AT_PRIMARY
-            if not self._merge(plan, ours, present_record, await records.read_settings(view), now):
+            if not await self._merge(planned, ours, present_record, await records.read_settings(view), now):
                 return None
         if ours is not None:
             await copy_erasure(lambda path: self.retained.value(self.mount + path), planned, self.name)
@@ -145,7 +149,9 @@ class RetainedSecret:
             if path not in needed:
                 plan.delete(path)
 
-    def _merge(self, plan: Plan, ours: Secret, record: bytes | None, settings: MountSettings, now: datetime) -> bool:
+    async def _merge(
+        self, planned: StorageView, ours: Secret, record: bytes | None, settings: MountSettings, now: datetime
+    ) -> bool:
         """Append the secret's unreplicated versions to the new primary's, and apply its deletions and settings.
 
         Return whether that changes anything.
@@ -154,21 +160,23 @@ class RetainedSecret:
         before = records.decode_secret(record) or Secret(id=secret_id, created=ours.created, updated=ours.created)
         if record is not None and is_unversioned(record):
             before = replace(before, id=secret_id)
-            plan.put(records.version_data_key(before, 1), decode_unversioned(record).data)
-        merged, dropped = before, list[int]()
+            planned.put(records.version_data_key(before, 1), decode_unversioned(record).data)
+        merged = before
         numbers = {version.created: number for number, version in before.versions.items()}
         newest_common = max((n for n, version in ours.versions.items() if version.created in numbers), default=0)
         for number, version in sorted(ours.versions.items()):
             if (same := numbers.get(version.created)) is not None:
                 if version.destroyed:
                     merged, destroyed = merged.with_destroyed([same])
-                    dropped += destroyed
+                    records.drop(planned, merged, destroyed)
                 elif version.deleted(now):
                     merged = merged.with_deleted([same], now)
+                if version.attributes.disabled:
+                    merged = merged.with_attributes(same, replace(merged.versions[same].attributes, disabled=True))
             elif number > newest_common and not version.destroyed and (body := self.body(ours, number)) is not None:
-                merged, pruned = merged.with_version(merged.newest + 1, version, settings)
-                plan.put(records.version_data_key(merged, merged.newest), body)
-                dropped += pruned
+                earlier, (merged, pruned) = merged, merged.with_version(merged.newest + 1, version, settings)
+                planned.put(records.version_data_key(merged, merged.newest), body)
+                await records.prune(planned, self.name, earlier, pruned, settings, now)
         if ours.id:
             merged = merged.with_deletion(ours.deleted, ours.purged).with_settings(
                 max_versions=ours.max_versions,
@@ -180,12 +188,10 @@ class RetainedSecret:
         if merged == before or not (merged.versions or record):
             return False
         if merged.purged is not None:
-            plan.put(records.purge_index_key(merged, merged.purged), self.name.encode())
-        plan.put(META + self.name, replace(merged, changed=now).encode())
+            planned.put(records.purge_index_key(merged, merged.purged), self.name.encode())
+        planned.put(META + self.name, replace(merged, changed=now).encode())
         for path in set(_dependencies(before)) - set(_dependencies(merged)):
-            plan.delete(path)
-        for number in dropped:
-            plan.delete(records.version_data_key(merged, number))
+            planned.delete(path)
         return True
 
 

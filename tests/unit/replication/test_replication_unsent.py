@@ -419,3 +419,77 @@ async def test_an_unsent_import_state_can_activate_and_never_undoes_an_activatio
 
     assert (await sites.paris.ask("read", "sys/import"))["state"] == "active"
     assert await sites.listed() == {}
+
+
+@pytest.mark.parametrize("withdrawn_at", ["london", "paris", None])
+@pytest.mark.parametrize(
+    "withdrawal", [("delete", {"versions": [2]}), ("attributes", {"version": 2, "enabled": False})]
+)
+async def test_a_merge_logs_the_withdrawn_versions_that_it_prunes(
+    withdrawn_at: str | None, withdrawal: tuple[str, dict[str, Any]]
+) -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await london.ask("update", "secret/config", {"max_versions": 3})
+    await put(london, "secret/x", "1")
+    await put(london, "secret/x", "2")
+    written = london.runtime.now()
+    await sites.promote()
+    await london.ask("update", "secret/destroy/x", {"versions": [1]})  # its erasure is copied to the same record
+    if withdrawn_at is not None:
+        await getattr(sites, withdrawn_at).ask("update", f"secret/{withdrawal[0]}/x", withdrawal[1])
+    for node in (london, paris, paris):
+        await put(node, "secret/x", "newer")
+
+    await sites.unsent.apply(force=True)
+
+    assert (await paris.ask("read", "secret/metadata/x"))["oldest_version"] == 3
+    uuid = (await paris.ask("read", "sys/mounts/secret"))["uuid"]
+    view = Transaction(paris.consensus, paris.barrier).view(f"shared/mount/{uuid}")
+    assert await may_be_erased([view], "x", existed=written, written=written) is (withdrawn_at is not None)
+    assert not await sites.listed()
+
+
+async def issue(node: CoreNode, role: str = "app") -> str:
+    await node.ask("update", f"auth/token/roles/{role}", {"orphan": True})
+    return await node.token_by(f"auth/token/create/{role}", {"policies": ["default"], "ttl": "1h"})
+
+
+async def is_valid(node: CoreNode, token: str) -> bool:
+    try:
+        await node.ask("read", "auth/token/lookup-self", token=token)
+    except Unauthenticated:
+        return False
+    return True
+
+
+async def test_a_revocation_by_prefix_is_reapplied_before_its_cleanup(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.core.tokens.tidy.PAGE", 2)
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    revoked, kept = [await issue(london) for _ in range(5)], [await issue(london, "other")]
+    await sites.promote()
+    revoked.append(await issue(london))
+    await london.ask("update", "sys/leases/revoke-prefix/auth/token/create/app")
+    kept += [await issue(london), await issue(paris)]
+
+    await sites.unsent.apply("auth/token")
+
+    assert [await is_valid(paris, token) for token in revoked + kept] == [False] * 6 + [True] * 3
+    assert not (await sites.unsent.list_changes("auth/token")).changes
+
+
+async def test_a_reapplied_token_does_not_survive_a_revocation_by_prefix_at_the_primary() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await sites.promote()
+    await london.ask("update", "sys/leases/revoke-prefix/auth/token/create/other")
+    token = await issue(london)
+    await sites.unsent.apply("auth/token")
+    assert await is_valid(paris, token)
+
+    await paris.ask("update", "sys/leases/revoke-prefix/auth/token/create/app")
+
+    assert not await is_valid(paris, token)
+    await sites.unsent.apply("auth/token")
+    assert not await is_valid(paris, token)
