@@ -143,7 +143,8 @@ class Transitions(Secondaries):
         adopt_keys: returns the batch that adopts the primary's keys, given the current state.
         upstream: set if the primary is itself a performance secondary.
         timeline: the new primary's.
-        check_data: raises if this cluster's data may not be replaced. No write commits between it and the change.
+        check_data: raises if an unrelated primary may not replace this cluster's data. No write commits between it and
+            the change.
         """
         async with self._promotion:
             if self._state_tracker.current is not None and self._state_tracker.following is None:
@@ -161,7 +162,7 @@ class Transitions(Secondaries):
                 if epochs.are_related(part.epochs, [epoch.id for epoch in known]):
                     divergence = self._divergence(part, known, timeline)
                     await self._retain_before_following(part, known, mode, divergence)
-                    shared = divergence.shared
+                    shared, check_data = divergence.shared, None
             if check_data is None and not keys_differ:
                 return await self._follow(site, known, name, Batch(), mode, upstream, shared)
             # A write between the scan and the batch would be undone, or remain under keys that nobody has any more.

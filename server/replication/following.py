@@ -57,10 +57,13 @@ class Follower:
             await self._check_no_secrets()  # before the token is used, and again when the data is replaced
             return await self._enrolment.follow(token, mode, address, check_data=self._check_no_secrets), ()
         required_epochs: tuple[str, ...] = ()
-        if following is not None and not confirmed and usable and self._holds_secrets():
+        check_data = self._check_no_secrets if usable and not confirmed else None  # one may arrive in the meantime
+        if following is not None and check_data is not None and self._holds_secrets():
             required_epochs = tuple(epoch.id for epoch in following.epochs)
         async with self._copies.protect(skip=skip_safety_copy or not usable, pause_writes=following is None) as copy:
-            replication_state = await self._enrolment.follow(token, mode, address, required_epochs=required_epochs)
+            replication_state = await self._enrolment.follow(
+                token, mode, address, required_epochs=required_epochs, check_data=check_data
+            )
         return replication_state, () if copy is None else (copy.describe(_DISABLE_FIRST),)
 
     def _holds_secrets(self) -> bool:
