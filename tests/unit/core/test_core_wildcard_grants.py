@@ -211,3 +211,14 @@ async def test_a_recursive_list_omits_readable_secrets_in_unlistable_folders(mor
     token = await token_with(node, rule("secret/metadata/", "list"), rule("secret/data/*", "read"))
     listed = await node.ask("list", "secret/metadata/", {"recursive": True, **more}, token=token, lenient=True)
     assert listed["keys"] == ["top"]
+
+
+@pytest.mark.parametrize("path", ["secret/import/app/db", "secret/import"])
+async def test_a_wildcard_imports_only_what_it_may_write(path: str) -> None:
+    node = await transit_node()
+    secret = {"versions": [{"version": 1, "data": {"a": "b"}}]}
+    request = "update", path, secret if path.endswith("db") else {"secrets": [{"path": "app/db", **secret}]}
+    wildcards = rule("secret/+/app/db", "update sudo") + rule("secret/+", "update sudo")
+    with pytest.raises(PermissionDenied, match=r"effect secret\.write"):  # Vault needs create on data/app/db
+        await node.ask(*request, token=await token_with(node, wildcards))
+    await node.ask(*request, token=await token_with(node, wildcards, rule("secret/data/app/*", "create")))
