@@ -1,7 +1,8 @@
 """Keeps a write from creating a name that is stored in another letter case (`Request.unique_name`).
 
 Names are encrypted, so no key range holds all spellings of one name, and a precondition on the whole folder would make
-unrelated creations conflict. Instead, the spellings of a name share one object lock on the leader.
+unrelated creations conflict. Instead, the spellings of a name share one object lock on the leader. The lock covers
+neither another cluster nor a proposal that outlives its request's deadline.
 """
 
 from __future__ import annotations
