@@ -24,7 +24,10 @@ from support.differential.known import KnownDifference, find_problems
         ({"a": {"1": {"n": "x"}}}, {"a": {"2": {"n": "y"}}}, {"a": {"3": {"n": "y"}}}, ["a.*.n"]),
         ({"ttl": 3598}, {"ttl": 3600}, {"ttl": 3600}, []),
         ({"ttl": 1800}, {"ttl": 3599}, {"ttl": 3600}, ["ttl"]),
-        (*({"data": {"encryptions": count}} for count in (1000, 70, 71)), ["data.encryptions"]),
+        (*({"data": {"encryptions": count}} for count in (1000, 70, 70)), []),
+        (*({"clock_skew_ms": skew} for skew in (1, 0, 0)), []),
+        (*({"clock_skew_ms": skew} for skew in (None, 0, 0)), ["clock_skew_ms"]),
+        ({}, {"clock_skew_ms": 0}, {"clock_skew_ms": 0}, ["clock_skew_ms"]),
     ],
 )
 def test_bodies_are_compared_field_by_field(holdfast: Any, vault: Any, control: Any, fields: list[str]) -> None:

@@ -18,8 +18,8 @@ _NO_ROUTE = re.compile("unsupported path|no handler for route")
 _TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
 _UNIX_TIME_MIN = 1_700_000_000
 _COUNTDOWN = re.compile(r"(.+\.)?(ttl|lease_duration|expires_in)")
-_USAGE_COUNTER = "data.encryptions"
-"""It includes a server's background writes, so whether the two Vaults agree on it is a matter of timing."""
+_MEASUREMENT = re.compile(r"(.+\.)?(encryptions|clock_skew_ms|echo_duration_ms|replication_primary_canary_age_ms)")
+"""Values that a server measures. Any two servers can agree on one by chance, so only its type is compared."""
 
 
 class Response(NamedTuple):
@@ -127,9 +127,7 @@ def _json_type(value: Any) -> type:
 
 def _is_equivalent(ours: Any, theirs: Any, control: Any, field: str) -> bool:
     """Return whether two scalars of one type are equal, apart from the clock and randomness."""
-    if field == _USAGE_COUNTER:
-        return False
-    if ours == theirs:
+    if ours == theirs or _MEASUREMENT.fullmatch(field):
         return True
     if isinstance(theirs, str):
         if _TIMESTAMP.fullmatch(theirs):

@@ -1,11 +1,11 @@
 - requests: ["* sys/health", GET sys/seal-status, GET sys/leader]
-  fields: [version, build_date, echo_duration_ms, clock_skew_ms, replication_primary_canary_age_ms, active_time,
+  fields: [version, build_date, echo_duration_ms, replication_primary_canary_age_ms, active_time,
     performance_standby_last_remote_wal]
   difference: The version is the API version followed by Holdfast's. Vault's build date and internal timers are omitted, except for the
     clock skew in `sys/health`.
   reason: Holdfast has no equivalent values.
-- requests: [GET sys/seal-status, GET sys/leader, "* sys/generate-root/attempt", "* sys/rekey/init", GET sys/key-status]
-  fields: [t, n, required, storage_type, ha_enabled, is_self, leader_address, leader_cluster_address, data.encryptions]
+- requests: [GET sys/seal-status, GET sys/leader, "* sys/generate-root/attempt", "* sys/rekey/init"]
+  fields: [t, n, required, storage_type, ha_enabled, is_self, leader_address, leader_cluster_address]
   difference: These values describe the server that responds.
   reason: The tests compare a Raft cluster with an in-memory Vault that has one key share.
 - requests: ["* sys/generate-root/attempt"]
