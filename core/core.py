@@ -88,6 +88,7 @@ from holdfast.core.reads.coalescer import READS_PER_ITERATION_MAX, ReadCoalescer
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
+from holdfast.core.vault_mode.engine import vault_mode_mount
 from holdfast.core.watch.subject import Access, access_of
 from holdfast.core.wrapping.engine import wrapping_mounts
 from holdfast.proto.errors import (
@@ -198,7 +199,7 @@ class Core:
             policies, batch, search, lambda *query: router.find(*query), lambda *query: router.mounted(*query)
         )
         mounts += [*AuditSearchEngine(search).mounts(), *AccessAnalysisEngine(analysis).mounts()]
-        mounts += validation_mounts(policies)
+        mounts += [*validation_mounts(policies), vault_mode_mount(analysis)]
         mounts += [
             *quota_mounts(lease_quotas),
             *wrapping_mounts(),

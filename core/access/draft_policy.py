@@ -19,6 +19,7 @@ from holdfast.core.audit_search.lines import parse_address
 from holdfast.core.audit_search.messages import DENIED, SUCCESS, Filter, Query, Result
 from holdfast.core.audit_search.parameters import describe_coverage, requested_period, requested_timeout_s
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.vault_rights import needs_create
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
@@ -27,6 +28,7 @@ from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.policy.store import policy_name
 from holdfast.core.policy.templates import Subject
 from holdfast.core.tokens import ROOT_POLICY
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
@@ -181,7 +183,8 @@ class _Replay:
             return _UNCHANGED
         operations: tuple[Operation, ...] = (operation,)
         if operation in _PUTS and route is not None:  # the log does not say whether the target existed
-            operations = _PUTS if route.spec.exists is not None else (Operation.UPDATE,)
+            may_create = needs_create(route.endpoint, route.spec, vault_mode=await is_vault_mode(self._txn))
+            operations = _PUTS if may_create else (Operation.UPDATE,)
         verdict = await self._evaluate(request, routes, operations)
         if caller_scope is None and verdict.change is not Change.UNCHANGED:
             return _Verdict(Change.UNKNOWN, "an older release did not record which namespace the token belongs to")

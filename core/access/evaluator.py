@@ -110,7 +110,7 @@ class Evaluation:
             access = msgspec.structs.replace(access, operation=operation, path=path)
         if access.operation is Operation.LIST:
             access = msgspec.structs.replace(access, path=access.path.removesuffix("/") + "/")
-        return await evaluate(self.decide, routes.match, access, self._prefix)
+        return await evaluate(self.decide, routes.match, access, self._prefix, vault_mode=self._acl.vault_mode)
 
     async def decide(self, access: AccessRequest) -> Decision:
         """Evaluate the policies for one path of the request's namespace."""

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
+from functools import partial
 from time import monotonic
 from typing import Any
 
@@ -23,16 +24,22 @@ from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.restrictions import Restriction, RestrictsCallers
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.core.policy.acl import AccessRequest, Reason
+from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason
 from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
-from holdfast.core.policy.templates import Subject
+from holdfast.core.policy.templates import UNKNOWN, Subject
 from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
 from holdfast.core.tokens import roles as token_roles
 from holdfast.core.tokens.store import by_hash
 from holdfast.proto.errors import Fatal, PermissionDenied
 from holdfast.storage.transaction import Transaction
+
+_MARKER = "\0"
+"""Stands for a directive in a pattern."""
+
+_SPAN_MAX = 16
+"""The number of segments up to which a template's value is guessed from a path."""
 
 KINDS = ("policies", "groups", "entities", "roles", "tokens")
 
@@ -282,10 +289,10 @@ class _Holders:
         path = self._prefix + self._access.path
         if not acl.depends_on_subject(path):
             return None
-        rendered = await self._services.policies.render(
-            acl, lambda: tuple(_render_to_match(source.rule, path) for source in acl.unfilled)
-        )
-        verdict = await self._run(Evaluation(self._services.policies, rendered, None, self._prefix))
+        for render in (_render_to_match, _render_across_segments) if acl.vault_mode else (_render_to_match,):
+            rendered = await self._services.policies.render(acl, partial(_render_all, render, acl, path))
+            if verdict := await self._run(Evaluation(self._services.policies, rendered, None, self._prefix)):
+                break
         detail = "the rule is a template: it applies only to an entity whose attributes fit this path"
         return verdict and verdict | {"access": "conditional", "detail": detail}
 
@@ -305,19 +312,40 @@ class _Holders:
         return {"access": access, "detail": detail, "namespace": self._scope.path, "rule": rule, "granted_by": sources}
 
 
-def _render_to_match(rule: Rule, path: str) -> str | None:
-    """Render a templated rule that grants access, with the path's own segments wherever they fit the template."""
-    if rule.template is None or Capability.DENY in rule.capabilities:
-        return None
-    marker = "\0"
-    shape = "".join(part if isinstance(part, str) else marker for part in rule.template.parts).split("/")
-    segments = path.split("/")
+def _render_all(render: Callable[[list[str], list[str]], str | None], acl: Acl, path: str) -> Filled:
+    """Render each templated rule that can grant access, with values that are taken from a path."""
+
+    def pattern_of(rule: Rule) -> str | None:
+        if rule.template is None or UNKNOWN in rule.template.parts or Capability.DENY in rule.capabilities:
+            return None
+        shape = "".join(part if isinstance(part, str) else _MARKER for part in rule.template.parts)
+        return render(shape.split("/"), path.split("/"))
+
+    return tuple(pattern_of(source.rule) for source in acl.unfilled)
+
+
+def _render_across_segments(shape: list[str], segments: list[str]) -> str | None:
+    """Like `_render_to_match`, but a value may consist of several segments."""
+    rendered: dict[int, list[str]] = {0: []}  # by the number of the path's segments that it matches
+    for segment in shape:
+        star, glob = "*" if segment.endswith("*") else "", "*" if segment == "+" else segment.replace(_MARKER, "*")
+        starts, rendered = rendered, {}
+        for start, before in starts.items():
+            for end in range(start + 1, min(len(segments), start + (_SPAN_MAX if _MARKER in segment else 1)) + 1):
+                text = "/".join(segments[start:end])
+                if matches(glob, text) and (text or _MARKER not in segment):
+                    rendered[end] = [*before, text + star if _MARKER in segment else segment]
+    return "/".join(rendered[max(rendered)]) if rendered else None
+
+
+def _render_to_match(shape: list[str], segments: list[str]) -> str | None:
+    """Render a pattern with a path's own segments wherever they fit the template."""
     for index, segment in enumerate(shape):
-        if marker in segment:
+        if _MARKER in segment:
             if (
                 index >= len(segments)
                 or not segments[index]
-                or not matches(segment.replace(marker, "*"), segments[index])
+                or not matches(segment.replace(_MARKER, "*"), segments[index])
             ):
                 return None
             shape[index] = segments[index] + ("*" if segment.endswith("*") else "")

@@ -16,6 +16,7 @@ from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, Kind, Mount, MountTable
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
+from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.contract import Action
 from holdfast.core.plugin.fields import Field, parse
@@ -205,22 +206,30 @@ class Router:
             return None
         return DeclaredAction(operation.action, operation.fields, found.fields, found.spec.sudo, found.endpoint)
 
-    def find(self, table: MountTable, path: str, operation: Operation, scope: Scope) -> MatchedPath:
-        """Match a path, without validating the rest of the request. Raises the same errors as `route`."""
+    def find(
+        self, table: MountTable, path: str, operation: Operation, scope: Scope, *, vault_mode: bool = False
+    ) -> MatchedPath:
+        """Match a path, without validating the rest of the request. Raises the same errors as `route`.
+
+        vault_mode: the result requires the capabilities that Vault requires.
+        """
         segments = split(path, operation)
         for depth in self._system_depths:
             if known := self._system.get(segments[:depth]):
                 mount, patterns = known
                 spec, fields = _match(patterns, segments[depth:], operation)
-                return MatchedPath(spec, fields, segments[depth:], _prefix(mount, scope), mount.path, None)
+                found = MatchedPath(spec, fields, segments[depth:], _prefix(mount, scope), mount.path, None)
+                return _as_in_vault(found, patterns) if vault_mode else found
         mount_path, stored, below = table.lookup(segments)
         engine = self._engines.get((stored.kind, stored.type))
         if engine is None:
             raise Unimplemented(
                 "this node does not have the plug-in for this mount's type: use a build that includes it"
             )
-        spec, fields = _match(self._patterns(engine, stored.options), below, operation)
-        return MatchedPath(spec, fields, below, stored.records(scope), mount_path, stored)
+        patterns = self._patterns(engine, stored.options)
+        spec, fields = _match(patterns, below, operation)
+        found = MatchedPath(spec, fields, below, stored.records(scope), mount_path, stored)
+        return _as_in_vault(found, patterns) if vault_mode else found
 
     def _patterns(self, engine: Engine, options: Mapping[str, str]) -> _Patterns:
         variant = getattr(engine, "variant", None)
@@ -309,6 +318,12 @@ class MatchedPath(msgspec.Struct, frozen=True):
 
     def __repr__(self) -> str:
         return f"<MatchedPath {self.spec.help!r}>"
+
+
+def _as_in_vault(found: MatchedPath, patterns: _Patterns) -> MatchedPath:
+    if (rights := vault_rights(found.endpoint)) is None:
+        return found
+    return msgspec.structs.replace(found, spec=with_rights(found.spec, rights, (spec for _, spec in patterns)))
 
 
 def _endpoint(mount: Mount | None, mount_path: str, spec: PathSpec) -> Endpoint:

@@ -15,7 +15,6 @@ from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.cubbyhole import CubbyholeEngine, cubbyhole_prefix
 from holdfast.core.tokens.engine import TokenEngine
-from holdfast.core.vault_mode.engine import vault_mode_mount
 
 
 class ToolsEngine:
@@ -42,5 +41,4 @@ def system_mounts(
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),
         *http_settings_mounts(),
-        vault_mode_mount(),
     ]

@@ -33,7 +33,7 @@ from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.approvals import PendingRequest, requester_token
-from holdfast.core.policy.evaluation import NOT_GRANTED
+from holdfast.core.policy.evaluation import NOT_GRANTED, operation_spec
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
@@ -322,9 +322,7 @@ class Admission:
             raise
         except HoldfastError:
             if not (call.open or await self._needs_no_grant(call, txn, token)):
-                await self._check_policies(
-                    txn, token, self._access_request(call, namespace_path, token, request.operation)
-                )
+                await self._check_policies(txn, token, await self._access_of_invalid(call, txn, token))
             raise
         if route.spec.imports:
             check_import_operation(await import_state(txn), token)
@@ -382,6 +380,24 @@ class Admission:
             )
             self.decision_cache.put(call, txn, admitted, operation, same_for_siblings=same_for_siblings)
         return admitted
+
+    async def _access_of_invalid(self, call: Call, txn: Transaction, token: AuthenticatedToken) -> AccessRequest:
+        """Return the access that a caller needs to learn why its request is invalid.
+
+        In Vault mode that is the access of a valid request, so a write may need "create" instead of "update".
+        """
+        found, operation, sudo = call.found, call.request.operation, False
+        if call.vault_mode and isinstance(found, MatchedPath) and (spec := operation_spec(found, operation)):
+            route, sudo = found.route(spec, {}), found.spec.sudo
+            if not found.spec.own:
+                context = self.context_of(call, txn, route, token, ())
+                try:
+                    operation = await self._effective_operation(txn, route, context)
+                except Fatal:
+                    raise
+                except (HoldfastError, KeyError):
+                    pass  # the existence check itself failed, or needs a parameter, so the write counts as an update
+        return self._access_request(call, call.namespace_path, token, operation, sudo=sudo)
 
     async def _needs_no_grant(self, call: Call, txn: Transaction, token: AuthenticatedToken) -> bool:
         """Return whether a request's operation declares `delegates`, and no rule grants or denies it."""
@@ -509,7 +525,8 @@ class Admission:
             return NotFound("no such namespace: see `holdfast namespace list`", details=NO_ROUTE)
         call.mounts = table = await mount_table(txn, namespace_path.scope)
         try:
-            return self.router.find(table, namespace_path.path, call.request.operation, namespace_path.scope)
+            path, scope = namespace_path.path, namespace_path.scope
+            return self.router.find(table, path, call.request.operation, scope, vault_mode=call.vault_mode)
         except (NotFound, Unimplemented) as error:
             return error
 

@@ -20,6 +20,7 @@ import structlog
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.audit.trail import CANCELLED
 from holdfast.core.mounts.router import DeclaredAction, MatchedPath, parse_parameters
+from holdfast.core.mounts.vault_rights import needs_sudo
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
@@ -375,8 +376,11 @@ class ActionRunner:
             operation = Operation.UPDATE if operation is Operation.CREATE else operation
             spec = call.found.spec.operations.get(operation) if isinstance(call.found, MatchedPath) else None
             fields = None if spec is None else spec.fields
+            is_privileged = sudo
+            if isinstance(call.found, MatchedPath):
+                is_privileged = needs_sudo(call.found.endpoint, declared=sudo, vault_mode=call.vault_mode)
             decisions = await self._admission.decisions(
-                call, txn, known, operation, sudo=sudo, action=action, fields=fields
+                call, txn, known, operation, sudo=is_privileged, action=action, fields=fields
             )
             decisions += await self._admission.action_effects(call, txn, known, operation, decisions[0])
             if not call.namespace_path.scope.is_root or call.namespace_path.missing:

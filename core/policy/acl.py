@@ -176,9 +176,19 @@ class Acl:
 
     weight: the worst-case cost of evaluating one path, in pattern segments. Patterns without a `+` are nearly free.
     unfilled: the templated rules that are not rendered, or whose grant is void because of an unsafe value.
+    vault_mode: lists have Vault's precedence, and a template's value may contain "/".
     """
 
-    __slots__ = ("__weakref__", "_ceiling", "_parts", "_template_prefixes", "_templated", "unfilled", "weight")
+    __slots__ = (
+        "__weakref__",
+        "_ceiling",
+        "_parts",
+        "_template_prefixes",
+        "_templated",
+        "unfilled",
+        "vault_mode",
+        "weight",
+    )
 
     def __init__(self, policies: Mapping[str, Sequence[Rule]]) -> None:
         sources = [Source(name, rule) for name, rules in policies.items() for rule in rules]
@@ -187,12 +197,14 @@ class Acl:
         self._templated = self.unfilled = tuple(source for source in sources if source.rule.template is not None)
         self._template_prefixes = tuple(_LITERAL_END.split(source.rule.pattern, 1)[0] for source in self._templated)
         self._ceiling: Acl | None = None
+        self.vault_mode = False
         self.weight = sum(part.weight for part in self._parts)
 
     @classmethod
-    def union(cls, acls: Sequence[Acl]) -> Acl:
+    def union(cls, acls: Sequence[Acl], *, vault_mode: bool = False) -> Acl:
         """Combine compiled policies whose templates are not rendered."""
         union = cls({})
+        union.vault_mode = vault_mode
         union._parts = tuple(part for acl in acls for part in acl._parts)  # noqa: SLF001
         union._templated = union.unfilled = tuple(source for acl in acls for source in acl.unfilled)
         union._template_prefixes = tuple(prefix for acl in acls for prefix in acl._template_prefixes)  # noqa: SLF001
@@ -210,7 +222,9 @@ class Acl:
         outside: omit the patterns that can only match below this prefix.
         """
         return tuple(
-            None if outside and prefix.startswith(outside) else source.rule.template.render(subject)
+            None
+            if outside and prefix.startswith(outside)
+            else source.rule.template.render(subject, slashes=self.vault_mode)
             for source, prefix in zip(self._templated, self._template_prefixes, strict=True)
             if source.rule.template
         )
@@ -286,14 +300,15 @@ class Acl:
         if exact is None and operation is Operation.LIST:
             exact = self._exact(path.removesuffix("/"))
         matches = self._wildcard_matches(path)
+        preferred: Mapping[str, MergedRules] = {}
         if operation is Operation.LIST and path.endswith("/"):
-            # `a/+` matches `a/b`, so it also applies to listing `a/b/` if it has list or deny.
-            matches |= {
-                pattern: granted
-                for pattern, granted in self._wildcard_matches(path.removesuffix("/")).items()
-                if granted.capabilities & _ABOUT_LISTS
-            }
-        wild = sorted(matches.items(), key=lambda match: priority(match[0]), reverse=True)
+            without_slash = self._wildcard_matches(path.removesuffix("/"))
+            if self.vault_mode:  # any match of `a/b` decides the list of `a/b/`, so `a/*` overrides `a/b/*`
+                preferred = without_slash
+                matches |= without_slash
+            else:  # `a/+` matches `a/b`, so it also applies to listing `a/b/` if it has list or deny
+                matches |= {one: rules for one, rules in without_slash.items() if rules.capabilities & _ABOUT_LISTS}
+        wild = sorted(matches.items(), key=lambda match: (match[0] in preferred, priority(match[0])), reverse=True)
         return tuple(granted for _, granted in ([exact, *wild] if exact is not None else wild))
 
     def _wildcard_matches(self, path: str) -> dict[str, MergedRules]:

@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
@@ -47,6 +48,7 @@ from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
     StoredPolicies,
+    check_parsable_by_all_nodes,
     encode_policy,
     policy_name,
     policy_text,
@@ -148,8 +150,10 @@ class _Policies:
         if any(zone_of(window.zone) is None for window in windows):
             raise InvalidArgument("allowed_times contains an unknown time zone", field="policy")
         accessors = await _mount_accessors(view) if any(rule.template for rule in rules) else set()
-        if problem := next(unmatchable_rules(rules, accessors), ""):
-            raise InvalidArgument(problem, field="policy")
+        unmatchable = tuple(islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX))
+        if unmatchable and insecure.is_forbidden():
+            raise InvalidArgument(f"{insecure.FORBIDDEN}; {unmatchable[0]}", field="policy")
+        await check_parsable_by_all_nodes(view, rules)
         ignored = sorted({word for rule in rules for word in rule.ignored})
         if ignored:  # older nodes cannot parse the policy
             (await view.feature_level()).require(FeatureLevel.V0_3, f"a policy with {', '.join(ignored)}")
@@ -159,7 +163,7 @@ class _Policies:
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
-        return Response(warnings=(*islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
+        return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report rules that can never match or that deny less than they appear to."""
@@ -355,7 +359,7 @@ class _CapabilityQueries:
         else:
             acl = await self._acl(view, holder)
         match = partial(self._match, await mount_table(_tree(view), ctx.scope), ctx.scope)
-        outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, access)
+        outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, access, vault_mode=acl.vault_mode)
         return Response(
             data=summary
             | _explain(outcome.decision, acl)

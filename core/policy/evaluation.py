@@ -9,6 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from holdfast.core.mounts.router import MatchedPath
+from holdfast.core.mounts.vault_rights import needs_sudo
 from holdfast.core.plugin import OperationSpec
 from holdfast.core.plugin.effects import EffectRequest
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
@@ -51,6 +52,8 @@ async def evaluate(
     match: Callable[[str, Operation], MatchedPath | None],
     access: AccessRequest,
     prefix: str = "",
+    *,
+    vault_mode: bool = False,
 ) -> Outcome:
     """Return the first denial of a request, or else the decision for its own path.
 
@@ -61,7 +64,8 @@ async def evaluate(
     spec = operation_spec(found, operation)
     if found is None or spec is None:
         return Outcome(await decide(access), access.path)
-    access = msgspec.structs.replace(access, fields=spec.fields, sudo=found.spec.sudo)
+    sudo = needs_sudo(found.endpoint, declared=found.spec.sudo, vault_mode=vault_mode)
+    access = msgspec.structs.replace(access, fields=spec.fields, sudo=sudo)
     if found.spec.unauthenticated or found.spec.every_token:
         return Outcome(Decision(Reason.ALLOWED, detail=_POLICIES_IGNORED), access.path)
     own = await decide(access)

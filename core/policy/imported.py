@@ -25,7 +25,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.policy.names import WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import patterns_of, read
-from holdfast.core.policy.store import BLOCKING_TEXT, encode_policy, policy_name
+from holdfast.core.policy.store import BLOCKING_TEXT, check_parsable_by_all_nodes, encode_policy, policy_name
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
 
@@ -54,6 +54,7 @@ async def _import(ctx: HandlerContext, view: StorageView) -> Response:
             view.put(name, encode_policy(BLOCKING_TEXT))
         return Response()
     text, problem = await ctx.compute(make_safe, ctx.data["policy"])
+    await check_parsable_by_all_nodes(view, await ctx.compute(read, text))
     view.put(name, encode_policy(text))
     # A refusal is reported as an error, but its writes are committed.
     return Response(refusal=problem, status=HTTPStatus.BAD_REQUEST.value) if problem else Response()

@@ -1,6 +1,6 @@
 """Finds policy rules that can never match, or that probably do not restrict what their author meant.
 
-These checks are separate from parsing, because a stored policy must load even if a write would now reject it.
+Vault accepts such rules, so they cause warnings. `insecure_settings: forbid` rejects a rule that can never match.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Sequence
 
 from holdfast.core.policy.rules import Capability, Rule
-from holdfast.core.policy.templates import Directive
+from holdfast.core.policy.templates import UNKNOWN, Directive
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
 
@@ -17,7 +17,12 @@ def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Itera
     """Yield a message for each rule that matches no request. accessors: those of the namespace's mounts."""
     for rule in rules:
         shape = rule.pattern if rule.template is None else rule.template.shape
-        if "*" in shape[:-1]:  # Vault accepts this, and matches a literal asterisk
+        if rule.template is not None and UNKNOWN in rule.template.parts:
+            yield (
+                f"line {rule.line}: the rule can never match, because there is no such template: use a directive such"
+                " as identity.entity.id or identity.entity.aliases.ACCESSOR.name"
+            )
+        elif "*" in shape[:-1]:  # Vault accepts this, and matches a literal asterisk
             yield (
                 f'line {rule.line}: "*" is a wildcard only as the last character of the path: use "+" to match one'
                 " whole segment"

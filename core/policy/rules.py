@@ -52,6 +52,7 @@ class Rule:
     template: the parsed pattern, if it contains `{{...}}`.
     conditions: the network, time, MFA and approval conditions, or None.
     ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
+    needs_level_3: release 0.3.0 cannot parse the rule.
     """
 
     pattern: str = field(repr=False)
@@ -65,6 +66,7 @@ class Rule:
     template: Template | None = field(default=None, repr=False)
     conditions: Conditions | None = None
     ignored: frozenset[str] = frozenset()
+    needs_level_3: bool = False
 
 
 def read(text: str) -> tuple[Rule, ...]:
@@ -119,10 +121,8 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         if item.key in members:
             refuse(item.at, f"{item.key} is set twice in this rule")
         members[item.key] = item.value
-    if "policy" in members and "capabilities" in members:
-        refuse(members["policy"].at, 'a rule can have capabilities or the legacy "policy" key, but not both')
     pattern, template = _pattern(pattern, at)
-    capabilities = _legacy_capabilities(members["policy"]) if "policy" in members else _capabilities(members, at)
+    capabilities = _capabilities(members)
     rule = Rule(
         pattern=pattern,
         template=template,
@@ -138,6 +138,8 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         line=lines.line_and_column(at)[0],
         ignored=_IGNORED_KEYS.intersection(members)
         | _IGNORED_CAPABILITIES.intersection(map(_text, _list(members.get("capabilities"), "capabilities"))),
+        needs_level_3=("policy" in members) == ("capabilities" in members)
+        or (template is not None and templates.UNKNOWN in template.parts),
     )
     if rule.max_wrapping_s and rule.min_wrapping_s > rule.max_wrapping_s:
         refuse(members["max_wrapping_ttl"].at, "max_wrapping_ttl is less than min_wrapping_ttl")
@@ -195,7 +197,7 @@ def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
     if len(pattern.encode(errors="surrogatepass")) > PATH_BYTES_MAX:
         refuse(at, f"the path is over {PATH_BYTES_MAX} bytes long")
     try:
-        template = templates.parse(pattern)
+        template = templates.parse(pattern, unknown=templates.UNKNOWN)
     except ValueError as error:
         refuse(at, str(error))
     shape = pattern if template is None else template.shape
@@ -204,12 +206,9 @@ def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
     return pattern, template
 
 
-def _capabilities(members: Mapping[str, Value], at: int) -> frozenset[Capability]:
-    value = members.get("capabilities")
-    if value is None:
-        refuse(at, 'the rule grants nothing: add capabilities = ["read"], for example')
-    capabilities: set[Capability] = set()
-    for item in _list(value, "capabilities"):
+def _capabilities(members: Mapping[str, Value]) -> frozenset[Capability]:
+    capabilities = set(_legacy_capabilities(members["policy"]) if "policy" in members else ())
+    for item in _list(members.get("capabilities"), "capabilities"):
         if _text(item) in _IGNORED_CAPABILITIES:
             continue
         try:

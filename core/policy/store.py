@@ -18,12 +18,14 @@ import msgspec
 
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
@@ -149,7 +151,8 @@ class StoredPolicies:
             acls.append(await txn.cached(("policy", scope.uuid, name), load, expansion=_EXPANSION))
             if len(acls) % _POLICIES_PER_ITERATION_MAX == 0:
                 await asyncio.sleep(0)
-        return Acl.union([acl for acl in acls if isinstance(acl, _Blocking)] or acls)
+        blocking = [acl for acl in acls if isinstance(acl, _Blocking)]
+        return Acl.union(blocking or acls, vault_mode=await is_vault_mode(txn))
 
     async def render(self, acl: Acl, patterns: Callable[[], Filled]) -> Acl:
         """Add an ACL's rendered templates without caching the result, in a thread if there are many."""
@@ -225,6 +228,13 @@ def policy_text(name: str, record: bytes | None) -> str | None:
         return DEFAULT_TEXT if name == DEFAULT_POLICY else None
     stored = decode_record(record, _Stored, "a policy's record")
     return stored.text
+
+
+async def check_parsable_by_all_nodes(view: StorageView, rules: Sequence[Rule]) -> None:
+    """Raise FailedPrecondition if the cluster may still have a node that cannot parse one of the rules."""
+    if line := next((rule.line for rule in rules if rule.needs_level_3), 0):
+        what = f'a rule with an unknown template, or with both or neither of "policy" and "capabilities" (line {line})'
+        (await view.feature_level()).require(FeatureLevel.V0_4, what)
 
 
 def encode_policy(text: str) -> bytes:

@@ -12,6 +12,8 @@ is missing, or the entity is not in the group.
 A value is unsafe if it is empty, is `+`, or contains `*`, `/` or a control character. A safe value therefore stays
 within one segment and cannot add a wildcard. Vault inserts unsafe values unchanged. Here such a rendering grants
 nothing, but it still restricts (`UnsafePattern`), because ignoring the rule would let a broader rule grant more.
+
+In Vault mode a policy's value may also contain `/`, as long as the pattern gains no `+` segment.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from typing import NamedTuple
 
 from holdfast.core.request import PATH_BYTES_MAX
 
-_UNSAFE = re.compile(r"[*/\x00-\x1f\x7f-\x9f]")
+_UNSAFE = re.compile(r"[*\x00-\x1f\x7f-\x9f]")
 
 _DIRECTIVE = re.compile(
     r"""identity\.(?:
@@ -40,7 +42,7 @@ _DIRECTIVE = re.compile(
 class Directive:
     """One `{{...}}` directive.
 
-    kind: "entity", "aliases", "ids" or "names".
+    kind: "entity", "aliases", "ids" or "names"; "" in UNKNOWN.
     of: the mount accessor or the group.
     member: "id", "name", "metadata" or "custom_metadata".
     key: the metadata key.
@@ -63,6 +65,10 @@ class Directive:
         return cls(
             kind, matched["accessor"] or matched["group"] or "", member.partition(".")[0] if key else member, key
         )
+
+
+UNKNOWN = Directive("", "", "", "")
+"""Stands for a misspelled directive in a policy. It has no value, so its rule matches nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,8 +143,11 @@ class Template:
         rendered = self.render(subject)
         return rendered if isinstance(rendered, str) else None
 
-    def render(self, subject: Subject | None) -> str | UnsafePattern | None:
-        """Render the pattern with any values. Return None if one is missing or the token has no entity."""
+    def render(self, subject: Subject | None, *, slashes: bool = False) -> str | UnsafePattern | None:
+        """Render the pattern with any values. Return None if one is missing or the token has no entity.
+
+        slashes: a value that spans several segments is safe too.
+        """
         if subject is None:
             return None
         texts, safe = list[str](), True
@@ -146,16 +155,21 @@ class Template:
             text = part if isinstance(part, str) else _attribute(part, subject)
             if text is None:
                 return None
-            safe = safe and (isinstance(part, str) or _is_safe(text))
+            safe = safe and (isinstance(part, str) or _is_safe(text, slashes=slashes))
             texts.append(text)
         filled = "".join(texts)
         if len(filled.encode(errors="surrogatepass")) > PATH_BYTES_MAX:
             return None
+        if safe and slashes:  # a "/" can complete a "+" segment with its own or the pattern's text
+            filled, safe = filled.removeprefix("/"), filled.split("/").count("+") == self.shape.split("/").count("+")
         return filled if safe else UnsafePattern(filled.removeprefix("/"))
 
 
-def parse(pattern: str) -> Template | None:
-    """Parse the template in a pattern, or return None if it has none. Raises ValueError without quoting the pattern."""
+def parse(pattern: str, *, unknown: Directive | None = None) -> Template | None:
+    """Parse the template in a pattern, or return None if it has none. Raises ValueError without quoting the pattern.
+
+    unknown: replaces an invalid directive, which is otherwise an error.
+    """
     first, *rest = pattern.split("{{")
     if "}}" in first:
         raise ValueError('the path has "}}" without "{{" before it')
@@ -168,15 +182,16 @@ def parse(pattern: str) -> Template | None:
             raise ValueError('the path has "{{" without "}}" after it')
         if "}}" in after:
             raise ValueError('the path has "}}" without "{{" before it')
-        directive = Directive.parse(inside)
+        directive = Directive.parse(inside) or unknown
         if directive is None:
             raise ValueError("no such template: a directive must begin with identity.entity or identity.groups")
         parts += [directive, after]
     return Template(tuple(part for part in parts if part != ""))
 
 
-def _is_safe(value: str) -> bool:
-    return value not in ("", "+") and not _UNSAFE.search(value)
+def _is_safe(value: str, *, slashes: bool) -> bool:
+    is_literal = value.strip("/") and "+" not in value.split("/") and not _UNSAFE.search(value)
+    return bool(is_literal) and (slashes or "/" not in value)
 
 
 def _attribute(directive: Directive, subject: Subject) -> str | None:
@@ -187,7 +202,7 @@ def _attribute(directive: Directive, subject: Subject) -> str | None:
         of = next((group for group in subject.groups if group.id == directive.of), None)
     elif directive.kind == "names":
         of = next((group for group in subject.groups if group.name == directive.of), None)
-    if of is None:
+    if of is None or directive is UNKNOWN:
         return None
     match directive.member:
         case "id":

@@ -7,6 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import Any
 
+from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -52,7 +53,9 @@ def _check(text: str, rules: Sequence[Rule], accessors: Container[str]) -> list[
     if not rules:
         return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
     errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
-    warnings = (_describe("warning", rule.line, warning) for rule in rules for warning in _find_warnings(rule))
+    warnings = (
+        _describe("warning", rule.line, warning) for rule in rules for warning in _find_warnings(rule, accessors)
+    )
     return sorted((*islice(errors, PROBLEMS_MAX), *islice(warnings, PROBLEMS_MAX)), key=lambda item: item["line"])
 
 
@@ -60,10 +63,13 @@ def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
     """Yield the reasons for which a write would reject a rule that parses."""
     if rule.conditions is not None and any(zone_of(window.zone) is None for window in rule.conditions.windows):
         yield "allowed_times contains an unknown time zone"
-    yield from unmatchable_rules((rule,), accessors)
+    if insecure.is_forbidden():
+        yield from unmatchable_rules((rule,), accessors)
 
 
-def _find_warnings(rule: Rule) -> Iterator[str]:
+def _find_warnings(rule: Rule, accessors: Container[str]) -> Iterator[str]:
+    if not insecure.is_forbidden():
+        yield from unmatchable_rules((rule,), accessors)
     yield from weak_restrictions((rule,))
     yield from (f"{word} has no effect in Holdfast" for word in sorted(rule.ignored) if word != "comment")
 

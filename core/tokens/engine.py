@@ -57,6 +57,10 @@ _EFFECTS = (
 )
 
 
+_VAULT_IGNORES_POLICY_CHANGES = frozenset(("approle", "aws", "azure", "jwt", "kubernetes", "oidc"))
+"""The auth methods whose tokens Vault renews, with their original policies, after the role's policies have changed."""
+
+
 async def apply_auth_method_limits(
     ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Engine]
 ) -> TokenEntry:
@@ -65,7 +69,8 @@ async def apply_auth_method_limits(
     A login token gets the limits of its auth method, and its entity's external groups are refreshed; it is unchanged if
     the method has no renewal hook. Other tokens get the token auth method's limit. All reads become preconditions.
 
-    As in Vault, raises FailedPrecondition if the method no longer accepts the holder or now grants different policies.
+    Raises FailedPrecondition if the method no longer accepts the holder or now grants different policies. In Vault mode
+    only some methods compare policies, and the token keeps its CIDRs and its explicit maximum TTL.
     """
     current, system_s = await _current_login(ctx, tree, scope, entry, methods), ctx.longest_ttl_s
     if current is None:
@@ -75,10 +80,15 @@ async def apply_auth_method_limits(
         return msgspec.structs.replace(entry, max_ttl_s=tuned.longest_ttl_s)
     login, mount = current
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
-    if tuple(sorted({*login.policies, *default})) != entry.policies:
+    changed = {*login.policies, *default}.symmetric_difference(entry.policies)
+    if ctx.vault_mode:
+        changed = set() if mount.type in _VAULT_IGNORES_POLICY_CHANGES else changed - {DEFAULT_POLICY}
+    if changed:
         raise FailedPrecondition("the policies for this login have changed since the token was issued: log in again")
     if login.groups is not None and entry.entity_id:
         await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
+    if ctx.vault_mode:
+        return msgspec.structs.replace(entry, **bounds(login, mount, system_s))
     networks = common(entry.bound_cidrs, login.bound_cidrs)
     if networks is None:
         raise FailedPrecondition("the login is now bound to CIDRs that do not overlap the token's: log in again")

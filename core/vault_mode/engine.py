@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from holdfast.core.access.evaluator import Services
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import (
@@ -16,6 +19,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.vault_mode.changes import CHANGES
+from holdfast.core.vault_mode.preview import policy_impacts
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
@@ -23,15 +27,17 @@ from holdfast.storage.transaction import Transaction
 _HELP = "Vault mode, in which Holdfast follows Vault where release 0.3.0 behaved differently."
 _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),
-    "dry_run": Boolean("Only report what would change."),
+    "dry_run": Boolean("Only report what would change, including the policies whose access would widen or narrow."),
 }
 
 
-def vault_mode_mount() -> SystemMount:
+def vault_mode_mount(services: Services) -> SystemMount:
     """Return the system mount, which exists only in the root namespace."""
     operations = {
         Operation.READ: OperationSpec(_read, "Read whether Vault mode is on."),
-        Operation.UPDATE: OperationSpec(_write, "Turn Vault mode on or off. Requires a root token.", _FIELDS),
+        Operation.UPDATE: OperationSpec(
+            partial(_write, services), "Turn Vault mode on or off. Requires a root token.", _FIELDS
+        ),
     }
     paths = Paths("vault-mode", _HELP, (PathSpec("", operations, _HELP, tree=True),), sole_routes=("",))
     return SystemMount("sys/config/vault-mode/", paths, ROOT.shared())
@@ -41,7 +47,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
     return Response(data={"enabled": ctx.vault_mode})
 
 
-async def _write(ctx: HandlerContext, view: StorageView) -> Response:
+async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> Response:
     assert isinstance(view, Transaction)
     if ROOT_POLICY not in ctx.caller.token_policies:
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
@@ -55,4 +61,16 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     ]
     if not ctx.data["dry_run"]:
         store_vault_mode(view, enabled=wanted)
-    return Response(data={"enabled": ctx.vault_mode if ctx.data["dry_run"] else wanted, "changes": changes})
+        return Response(data={"enabled": wanted, "changes": changes})
+    policies = [
+        {
+            "namespace": scope.path,
+            "policy": impact.policy,
+            "subject": impact.subject,
+            "access": "widens" if impact.widens == wanted else "narrows",
+            "example": impact.example,
+            "with_policy": impact.with_policy,
+        }
+        for scope, impact in await view.unchecked(policy_impacts(services, view))
+    ]
+    return Response(data={"enabled": ctx.vault_mode, "changes": changes, "policies": policies})

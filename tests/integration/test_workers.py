@@ -170,6 +170,21 @@ def test_limits_lockouts_and_single_use_values_count_for_the_whole_node(connecti
     assert [connection.send("GET", "secret/data/limited", token=token)[0] for connection in connections] == [200, 403]
 
 
+def test_a_change_of_vault_mode_applies_at_once_on_workers_and_followers(running, connections) -> None:
+    root, follower = connections[0], Connection(running, running.cluster.nodes[1])
+    root.put("mode/key", 1)
+    policy = 'path "secret/*" { capabilities = ["list"] }\npath "secret/metadata/mode/*" { capabilities = ["read"] }'
+    root.ok("POST", "sys/policies/acl/mode", {"policy": policy})
+    token = root.ok("POST", "auth/token/create", {"policies": ["mode"]})["auth"]["client_token"]
+    with contextlib.closing(follower.http):
+        for enabled in (True, False):
+            root.ok("POST", "sys/config/vault-mode", {"enabled": enabled})
+            statuses = {
+                one.send("LIST", "secret/metadata/mode/", token=token)[0] for one in [*connections, follower] * 3
+            }
+            assert statuses == {200 if enabled else 403}
+
+
 def test_a_watch_reports_a_write_at_any_worker(running, node, connections) -> None:
     connections[0].put("watched", "before")
     with running.client(node.api_address) as client, client.kv.watch(["watched"], heartbeat_s=2) as watch:

@@ -1,5 +1,8 @@
 """The page of the behaviours that depend on Vault mode."""
 
+from collections.abc import Iterator
+
+from holdfast.core.mounts.vault_rights import VAULT_RIGHTS, Rights
 from holdfast.core.vault_mode.changes import CHANGES
 from reference.markdown import page, table
 
@@ -18,7 +21,26 @@ It is off unless you choose it. A snapshot import turns it on. So do `vault_mode
 follow their primary. Holdfast's security restrictions hold in both modes. Responses and statuses change only on Vault's
 HTTP API; rights and the audit log change for every protocol."""
 
+CAPABILITIES = """\
+## Capabilities
+The [HTTP API reference](api/README.md) and path help show the capabilities with the mode off. These paths differ
+with it on; `+` stands for a name. The preview [names the affected policies](../concepts/policies.md#vault-mode)."""
+
 
 def pages() -> dict[str, str]:
     """Return the page, by file name."""
-    return {"vault-mode.md": page("Vault mode", INTRODUCTION, table(["subject", "off", "on"], map(list, CHANGES)))}
+    changes = table(["subject", "off", "on"], map(list, CHANGES))
+    rights = table(["mount", "in Vault mode", "paths"], _rights())
+    return {"vault-mode.md": page("Vault mode", INTRODUCTION, changes, CAPABILITIES, rights)}
+
+
+def _rights() -> Iterator[list[str]]:
+    for mount, entries in VAULT_RIGHTS.items():
+        for need in dict.fromkeys(map(_describe, entries.values())):
+            yield [f"`{mount}`", need, ", ".join(f"`{path}`" for path in entries if _describe(entries[path]) == need)]
+
+
+def _describe(rights: Rights) -> str:
+    if rights.sudo is not None:
+        return "`sudo`" if rights.sudo else "no `sudo`"
+    return "`create` for a new object" if rights.create else "always `update`"

@@ -78,7 +78,17 @@ def _change(app: App, *, enabled: bool, dry_run: bool, yes: bool) -> None:
 
 
 def _describe_changes(data: Mapping[str, Any]) -> str:
-    return "".join(map("{subject}\n  before: {before}\n  after:  {after}\n".format_map, data["changes"]))
+    changes = "".join(map("{subject}\n  before: {before}\n  after:  {after}\n".format_map, data["changes"]))
+    policies = "".join(map(_describe_policy, data["policies"]))
+    return changes + (
+        f"\nPolicies whose access changes:\n{policies}" if policies else "\nNo stored policy is affected.\n"
+    )
+
+
+def _describe_policy(impact: Mapping[str, str]) -> str:
+    namespace = f" in {impact['namespace']}" if impact["namespace"] else ""
+    together = f", together with {impact['with_policy']}" if impact["with_policy"] else ""
+    return f"  {impact['policy']}{namespace} {impact['access']} ({impact['subject']}): {impact['example']}{together}\n"
 
 
 def _describe_state(data: Mapping[str, Any]) -> str:

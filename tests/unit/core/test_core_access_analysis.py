@@ -380,7 +380,7 @@ async def test_requests_that_were_not_evaluated_are_unknown(tmp_path: Path, monk
     [
         (rule("a", "read"), []),
         ('\npath "a" {\n  capabilities = ["reed"]\n}', [("error", 3, 19)]),
-        (rule("a//b", "read") + rule("a", "read") + rule("../b", "read"), [("error", 1, 0), ("error", 3, 0)]),
+        (rule("a//b", "read") + rule("a", "read") + rule("../b", "read"), [("warning", 1, 0), ("warning", 3, 0)]),
         (rule("a", "read", more='allowed_times = ["08:00-09:00 Mars/Base"]'), [("error", 1, 0)]),
         (rule("a", "read") + rule(OWN_FOLDER, "deny"), [("warning", 2, 0)]),
         ("# nothing", [("warning", 0, 0)]),

@@ -279,14 +279,14 @@ async def capabilities(node: CoreNode, policies: list[str], *paths: str) -> list
     ("policy", "readable"),
     [
         ('path "kv/a" { capabilities = ["read"] }\npath "kv/b" { capabilities = ["read"] limit = 5 }', ["a", "c"]),
-        ('path "kv/b" { }\n# a comment\npath "kv/a" { policy = "read" capabilities = ["list"] }', ["c"]),
+        ('path "kv/b" { limit = 5 }\n# a comment\npath "kv/a" { policy = "future" }', ["c"]),
         ('{"path": {"kv/b": {"capabilities": ["read", "future"]}}}', ["a", "c"]),
-        ('path "kv/{{identity.unknown}}" { capabilities = ["deny"] }', []),
+        ('path "kv/{{identity.entity.id" { capabilities = ["deny"] }', []),
         ('path "kv/b" { capabilities = ["deny"]', []),
         ('future = true\npath "kv/a" { capabilities = ["read"] }', []),
         ('path "kv/b" { capabilities = ["deny"] }\n' + "#" * 300_000, []),
     ],
-    ids=["unknown key", "two rules", "JSON", "unknown template", "syntax", "unknown block", "too long"],
+    ids=["unknown key", "two rules", "JSON", "unclosed template", "syntax", "unknown block", "too long"],
 )
 async def test_a_policy_that_cannot_be_enforced_denies_what_it_may_have_restricted(
     policy: str, readable: list[str]
@@ -302,6 +302,14 @@ async def test_a_policy_that_cannot_be_enforced_denies_what_it_may_have_restrict
     assert await findings(node) == ([] if readable else [("sys/policies/acl/odd", "fail")])
     await node.ask("update", "sys/policies/acl/odd", {"policy": "# rewritten"})
     assert await capabilities(node, ["odd", "reader"], "kv/c") == [["read"]]
+
+
+async def test_an_imported_rule_with_a_misspelled_template_is_skipped_as_in_vault() -> None:
+    node = await importing()
+    policy = 'path "kv/*" { policy = "read" capabilities = ["patch"] }\npath "kv/{{identity.x}}" { policy = "deny" }'
+    await node.ask("update", "sys/import/policy", {"name": "typo", "policy": policy})
+    assert await capabilities(node, ["typo"], "kv/x") == [["list", "patch", "read"]]
+    assert await findings(node) == [("sys/policies/acl/typo", "fail"), ("sys/policies/acl/typo", "warn")]
 
 
 async def test_an_asterisk_inside_an_imported_path_is_literal_as_in_vault() -> None:

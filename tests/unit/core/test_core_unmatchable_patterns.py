@@ -1,13 +1,14 @@
-"""A policy rule or token role pattern that can never match is rejected when it is written, and reported if stored."""
+"""A policy rule or token role pattern that can never match is reported when it is written, and by `diagnose`."""
+
+import re
 
 import msgspec
 import pytest
 from support.core_node import CoreNode
 from support.stored_state import findings, store
 
+from holdfast.common import insecure
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.policy.names import policy_prefix
-from holdfast.core.policy.store import encode_policy
 from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.roles import TokenRole
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
@@ -22,6 +23,7 @@ POLICY = 'path "cubbyhole/*" { capabilities = ["list"] }\npath "%s" { capabiliti
         "//secret/*",
         "secret/data/../admin",
         "secret/./*",
+        "secret/{{identity.entity.alias.name}}",
         "secret/*/password",
         "{{identity.entity.id}}*/b",
         r"secret/data/a\tb",
@@ -30,12 +32,16 @@ POLICY = 'path "cubbyhole/*" { capabilities = ["list"] }\npath "%s" { capabiliti
         "secret/data/{{identity.entity.aliases.auth_userpass_00000000.name}}",
     ],
 )
-async def test_a_rule_that_can_never_match_is_rejected_but_still_loads(path: str) -> None:
+async def test_a_rule_that_can_never_match_causes_a_warning(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass")
-    with pytest.raises(InvalidArgument, match=r"line 2: .* (can never match|only as the last character)"):
-        await node.ask("update", "sys/policies/acl/old", {"policy": POLICY % (path, "read")})
-    await store(node, f"{policy_prefix(ROOT)}/old", encode_policy(POLICY % (path, "read")))
+    write = node.request("update", "sys/policies/acl/old", {"policy": POLICY % (path, "read")})
+    (warning,) = (await node.core.handle(write)).warnings
+    assert re.match("line 2: .* (can never match|only as the last character)", warning)
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    with pytest.raises(InvalidArgument, match=re.escape(warning)):
+        await node.core.handle(write)
+    assert not (await node.ask("update", "sys/policy-validate", dict(write.data)))["valid"]
     token = await node.token_by("auth/token/create", {"policies": "old", "no_default_policy": True})
     assert (await node.ask("update", "sys/capabilities", {"token": token, "paths": "cubbyhole/"}))["capabilities"] == [
         "list"
@@ -56,8 +62,10 @@ async def test_an_accessor_must_belong_to_the_policys_namespace() -> None:
     await node.ask("update", "team/sys/auth/userpass")
     accessor = (await node.ask("read", "team/sys/auth/userpass"))["accessor"]
     policy = {"policy": POLICY % (f"secret/data/{{{{identity.entity.aliases.{accessor}.name}}}}", "read")}
-    with pytest.raises(InvalidArgument, match="mount accessor"):
-        await node.ask("update", "sys/policies/acl/own", policy)
+    assert (
+        "mount accessor" in (await node.core.handle(node.request("update", "sys/policies/acl/own", policy))).warnings[0]
+    )
+    await node.ask("delete", "sys/policies/acl/own")
     await node.ask("update", "team/sys/policies/acl/own", policy)
     assert await findings(node) == []
     await node.ask("delete", "team/sys/auth/userpass")

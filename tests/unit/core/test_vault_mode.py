@@ -20,7 +20,7 @@ async def test_preview_changes_nothing_and_setting_takes_effect() -> None:
     preview = await node.ask("update", PATH, {"enabled": True, "dry_run": True})
     assert "KV mounts" in [change["subject"] for change in preview["changes"]]
     assert (await node.ask("read", PATH), await options(lenient=True)) == ({"enabled": False}, {"version": "1"})
-    assert await node.ask("update", PATH, {"enabled": True}) == preview | {"enabled": True}
+    assert await node.ask("update", PATH, {"enabled": True}) == {"enabled": True, "changes": preview["changes"]}
     assert (await node.ask("read", PATH), await options(lenient=True)) == ({"enabled": True}, {})
     assert await options() == {"version": "1"}, "gRPC does not change"
     assert (await node.ask("update", PATH, {"enabled": True}))["changes"] == []

@@ -1,0 +1,182 @@
+"""Finds the stored policies whose access depends on Vault mode, each with an example.
+
+It derives example paths from the rules, and evaluates them in both modes with the code that decides requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from holdfast.core.access.evaluator import Routes, Services
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.vault_rights import vault_rights, with_rights
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import Operation, PathSpec
+from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.policy.acl import AccessRequest, Acl
+from holdfast.core.policy.effects import NOT_GRANTING
+from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
+from holdfast.core.policy.rules import Capability, Rule
+from holdfast.core.policy.store import policy_text
+from holdfast.core.policy.templates import UNKNOWN, Directive
+from holdfast.storage.transaction import Transaction
+
+_ANY_NAME = "x"
+
+
+class ChangedRoute(NamedTuple):
+    """A route whose requirements depend on the mode. path: its pattern, with its namespace."""
+
+    path: str
+    off: PathSpec
+    on: PathSpec
+
+
+class Impact(NamedTuple):
+    """A request that a policy allows in only one mode. widens: that mode is Vault mode."""
+
+    policy: str
+    subject: str
+    widens: bool
+    example: str
+    with_policy: str = ""
+    """Another policy that the token must also have."""
+
+
+async def policy_impacts(services: Services, txn: Transaction) -> list[tuple[Scope, Impact]]:
+    """Return the impacts in all namespaces. A policy also governs the namespaces below its own."""
+    scopes = (await stored_namespaces(txn)).scopes()
+    routes = [route for scope in scopes for route in await _changed_routes(services, txn, scope)]
+    impacts = []
+    for scope in scopes:
+        view, policies = txn.view(policy_prefix(scope)), {}
+        for name in sorted({DEFAULT_POLICY, *[name async for name in scan_tree(view, "")]}):
+            policies[name] = await services.policies.parse(policy_text(name, await view.get(name)) or "")
+            await asyncio.sleep(0)
+        below = [one._replace(path=one.path[len(scope.path) :]) for one in routes if one.path.startswith(scope.path)]
+        impacts += [(scope, impact) for impact in await asyncio.to_thread(find_impacts, policies, below)]
+    return impacts
+
+
+async def _changed_routes(services: Services, txn: Transaction, scope: Scope) -> list[ChangedRoute]:
+    routes, changed = await Routes.load(services, txn, scope), []
+    for mount in services.mounted(routes.table, scope):
+        for spec in mount.specs:
+            path = (mount.path + spec.pattern).removesuffix("/")
+            found = routes.match(path, Operation.READ)
+            if found is not None and (rights := vault_rights(found.endpoint)) is not None:
+                changed.append(ChangedRoute(scope.path + path, spec, with_rights(spec, rights, mount.specs)))
+        await asyncio.sleep(0)
+    return changed
+
+
+def find_impacts(policies: Mapping[str, Sequence[Rule]], routes: Sequence[ChangedRoute]) -> list[Impact]:
+    """Return one example for each policy of a namespace, subject and direction."""
+    acls = {name: _with_any_identity(Acl({name: rules})) for name, rules in policies.items()}
+    first: dict[tuple[str, str, bool], Impact] = {}
+    for impact in itertools.chain(_of_routes(acls, routes), _of_lists(acls), _of_templates(policies)):
+        key = impact.policy, impact.subject, impact.widens
+        if key not in first or (first[key].with_policy and not impact.with_policy):
+            first[key] = impact
+    return sorted(first.values())
+
+
+def _with_any_identity(acl: Acl) -> Acl:
+    templates = (source.rule.template for source in acl.unfilled)
+    return acl.filled(tuple(None if one is None or UNKNOWN in one.parts else one.shape for one in templates))
+
+
+def _of_routes(acls: Mapping[str, Acl], routes: Sequence[ChangedRoute]) -> Iterator[Impact]:
+    for name, acl in acls.items():
+        patterns = [pattern.split("/") for pattern in acl.merged_rules()]
+        for route in routes:
+            shape = [("*" if "..." in part else "+") if "{" in part else part for part in route.path.split("/")]
+            for path in _common_paths(shape, patterns):
+                for operation, label in _requests(route):
+                    off, on = (_allows(acl, _access(spec, path, operation)) for spec in (route.off, route.on))
+                    if off != on:
+                        subject = "sudo" if route.off.sudo != route.on.sudo else "create and update"
+                        yield Impact(name, subject, on, f"{label} {path}")
+
+
+def _requests(route: ChangedRoute) -> Iterator[tuple[Operation, str]]:
+    """Yield the operations of a route. CREATE stands for a write to an object that does not exist."""
+    for operation in route.off.operations:
+        yield operation, operation.value
+    if Operation.UPDATE in route.off.operations:
+        yield Operation.CREATE, Operation.CREATE.value
+
+
+def _access(spec: PathSpec, path: str, operation: Operation) -> AccessRequest:
+    if operation is Operation.CREATE and spec.exists is None:
+        operation = Operation.UPDATE
+    return AccessRequest(f"{path}/" if operation is Operation.LIST else path, operation, sudo=spec.sudo)
+
+
+def _of_lists(acls: Mapping[str, Acl]) -> Iterator[Impact]:
+    """Compare the lists of the folders that a rule matches either only with or only without the final slash.
+
+    A token's policies interact, so each policy is evaluated alone and with every other policy that matches.
+    """
+    everything = Acl.union(list(acls.values()), vault_mode=True)
+    wildcards = [parts for pattern in everything.merged_rules() if _is_wildcard(parts := pattern.split("/"))]
+    owners: dict[str, set[str]] = {}
+    for name, acl in acls.items():
+        for parts in filter(_is_wildcard, (pattern.split("/") for pattern in acl.merged_rules())):
+            folders = [parts[:-1]] if parts[-1] in ("*", "+", "") else []
+            for folder in filter(None, folders if parts[-1].endswith("*") else [*folders, parts]):
+                others = [*wildcards, *(other[:-1] for other in wildcards)] if "+" in folder else []
+                for path in _common_paths(folder, [folder, *others]):
+                    owners.setdefault(f"{path}/", set()).add(name)
+    for path, names in owners.items():
+        access = AccessRequest(path, Operation.LIST)
+        matching = {source.policy for rules in everything.decide(access).considered for source in rules.sources}
+        for name, other in itertools.product(names, sorted(matching)):
+            both = [acls[one] for one in {name, other}]
+            off, on = (_allows(Acl.union(both, vault_mode=mode), access) for mode in (False, True))
+            if off != on:
+                yield Impact(name, "lists", on, f"list {path}", "" if other == name else other)
+
+
+def _of_templates(policies: Mapping[str, Sequence[Rule]]) -> Iterator[Impact]:
+    """Yield the rules that grant access through a value that can contain a slash: an alias name or metadata."""
+    for name, rules in policies.items():
+        for rule in rules:
+            parts = () if rule.template is None or Capability.DENY in rule.capabilities else rule.template.parts
+            directives = [part for part in parts if isinstance(part, Directive)]
+            is_free_text = any(one.key or (one.kind, one.member) == ("aliases", "name") for one in directives)
+            if is_free_text and rule.capabilities and UNKNOWN not in directives:
+                yield Impact(name, "templates", True, f'{rule.pattern} with a value that contains "/"')
+
+
+def _allows(acl: Acl, access: AccessRequest) -> bool:
+    return acl.decide(access).reason not in NOT_GRANTING
+
+
+def _is_wildcard(pattern: Sequence[str]) -> bool:
+    return "+" in pattern or pattern[-1].endswith("*")
+
+
+def _common_paths(pattern: Sequence[str], others: Iterable[Sequence[str]]) -> list[str]:
+    """Return a path for each of the other patterns that overlaps a pattern. Patterns are lists of segments."""
+    first = pattern[0]
+    near = (one for one in others if one and (one[0] == first or one[0].endswith(("+", "*")) or first == "+"))
+    return sorted({path for other in near if (path := _common_path(pattern, other))})
+
+
+def _common_path(one: Sequence[str], other: Sequence[str]) -> str | None:
+    shorter, longer = sorted((one, other), key=len)
+    if len(shorter) < len(longer) and not shorter[-1].endswith("*"):
+        return None
+    segments = []
+    for pair in itertools.zip_longest(shorter, longer, fillvalue="+"):
+        literals = {part for part in pair if part != "+" and not part.endswith("*")}
+        prefixes = [part[:-1] for part in pair if part.endswith("*")]
+        segment = min(literals) if literals else max(prefixes, key=len, default="") + _ANY_NAME
+        if len(literals) > 1 or not segment or not all(map(segment.startswith, prefixes)):
+            return None
+        segments.append(segment)
+    return "/".join(segments)
