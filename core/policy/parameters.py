@@ -83,9 +83,9 @@ def _is_allowed(value: object, values: Sequence[Any], field: Field | None) -> bo
 
 
 def _parse(value: object, field: Field) -> Any:
-    """Return the value that a handler would receive, or the value itself if it is invalid."""
+    """Return the value that would take effect, or the value itself if it is invalid."""
     try:
-        return value if value is None else field.read(value, "")
+        return value if value is None else field.effective(field.read(value, ""))
     except InvalidArgument:
         return value
 
