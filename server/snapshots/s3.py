@@ -46,6 +46,8 @@ class S3Target:
             logging.getLogger(name).setLevel(logging.WARNING)  # lower levels log signed headers
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
+        encryption = {"ServerSideEncryption": settings.server_side_encryption, "SSEKMSKeyId": settings.kms_key_id}
+        self._encryption = {name: value for name, value in encryption.items() if value}
         self._parts = transfer.TransferConfig(
             multipart_threshold=PART_BYTES, multipart_chunksize=PART_BYTES, max_concurrency=2
         )
@@ -89,7 +91,8 @@ class S3Target:
     def store(self, file: Path, name: str, sha256: bytes) -> None:
         """Upload a file, read it back, and delete it if the hash differs."""
         key = self._prefix + name
-        self._translated("upload", lambda: self._client.upload_file(str(file), self._bucket, key, Config=self._parts))
+        options = {"Config": self._parts, "ExtraArgs": dict(self._encryption)}
+        self._translated("upload", lambda: self._client.upload_file(str(file), self._bucket, key, **options))
         if self._translated("read back", lambda: self._hash(key)) != sha256:
             self.remove(name)
             raise Unavailable(f"{self.label} returned different data than was uploaded")

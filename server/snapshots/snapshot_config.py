@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Literal
 from urllib.parse import urlsplit
 
 import msgspec
@@ -19,12 +20,16 @@ class S3Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     endpoint: empty for AWS.
     path_style: whether the bucket is in the URL path instead of the host name.
     ca_file: CA certificates to trust instead of the system's.
+    server_side_encryption: how the store encrypts the object; empty for the bucket's default.
+    kms_key_id: the KMS key for that encryption; empty for the key that AWS manages.
     """
 
     endpoint: str = ""
     region: str = ""
     path_style: bool = False
     ca_file: str = ""
+    server_side_encryption: Literal["", "AES256", "aws:kms", "aws:kms:dsse"] = ""
+    kms_key_id: str = ""
 
 
 class SnapshotSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -97,4 +102,6 @@ def problems(settings: SnapshotSettings | None) -> list[tuple[str, str]]:
     endpoint = settings.s3.endpoint
     if endpoint and urlsplit(endpoint).scheme not in ("http", "https"):
         errors.append(("snapshots.s3.endpoint", "must begin with https:// (or http:// inside a trusted machine)"))
+    if settings.s3.kms_key_id and not settings.s3.server_side_encryption.startswith("aws:kms"):
+        errors.append(("snapshots.s3.kms_key_id", "needs server_side_encryption: aws:kms or aws:kms:dsse"))
     return errors

@@ -191,3 +191,15 @@ def test_what_a_node_left_unfinished_is_removed_but_not_what_another_writes(tmp_
     assert sorted(path.name for path in folder.iterdir()) == sorted(
         [names[1], "somebody-elses.partial", "holdfast-8a7f0011-20261124T120000Z-41.hfsnap"]
     )
+
+
+def test_a_snapshot_is_stored_with_the_configured_encryption(s3: str, tmp_path: Path) -> None:
+    s3_target(s3, "encrypted")
+    settings = S3Settings(
+        endpoint=s3, region="us-east-1", path_style=True, server_side_encryption="aws:kms", kms_key_id="alias/k"
+    )
+    target = S3Target("encrypted", "", settings)
+    (tmp_path / "a").write_bytes(b"a")
+    target.store(tmp_path / "a", "a", hashlib.sha256(b"a").digest())
+    head = target._client.head_object(Bucket="encrypted", Key="a")
+    assert (head["ServerSideEncryption"], head["SSEKMSKeyId"]) == ("aws:kms", "alias/k")
