@@ -118,7 +118,7 @@ class Connection:
         self._origin = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self._tls = (tls or client_context()) if parts.scheme == "https" else None
         self._server_name = server_name or self._host.rstrip(".")
-        self._proxy = proxy if proxy is not None and proxy.applies_to(self._host) else None
+        self._proxy = None if proxy is None else proxy.server_for(parts.scheme, self._host)
         self._http: HTTPConnection | None = None
         self._socket: socket.socket | None = None
         self._used = False
@@ -152,6 +152,7 @@ class Connection:
             sent["Content-Length"] = str(len(body))
         if self._proxy is not None and self._tls is None:
             target = self._origin + target
+            sent.update(self._proxy.headers)
         self._meter.start(limits.total_s, limits.idle_s)
         with self._closed_on_failure():
             connection = self._http
@@ -191,13 +192,13 @@ class Connection:
 
     def _connect(self) -> HTTPConnection:
         self.close()
-        host, port = (self._host, self._port) if self._proxy is None else self._proxy.address
+        host, port = (self._host, self._port) if self._proxy is None else (self._proxy.host, self._proxy.port)
         connection = self._http = HTTPConnection(host, port, timeout=self._meter.timeout_s())
         connection.auto_open = 0  # it would reconnect without TLS
         connection.default_port = self._default_port  # type: ignore[misc]
         connection.response_class = self._meter.response  # type: ignore[assignment]
         if self._proxy is not None and self._tls is not None:
-            connection.set_tunnel(self._host, self._port)
+            connection.set_tunnel(self._host, self._port, dict(self._proxy.headers))
         connection.connect()
         if self._tls is not None:  # urllib3's HTTPSConnection would modify the context, which threads share
             connection.sock.settimeout(self._meter.timeout_s())

@@ -1,7 +1,7 @@
 """A node's outbound proxy: which hosts use it, and how the setting reaches SDKs and child processes.
 
-Only node.yaml configures the proxy. Cloud SDKs and gRPC read proxy variables on their own, and seal providers run in
-child processes, so `holdfastd` replaces those variables at startup (`export`) instead of passing the setting around.
+The node's configuration selects the proxy. Cloud SDKs and gRPC read proxy variables on their own, and seal providers
+run in child processes, so `holdfastd` replaces those variables at startup (`export`) instead of passing it around.
 """
 
 from __future__ import annotations
@@ -11,9 +11,11 @@ import json
 import os
 import re
 import socket
-from collections.abc import MutableMapping
-from dataclasses import dataclass
-from urllib.parse import urlsplit
+from base64 import b64encode
+from collections.abc import Mapping, MutableMapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+from urllib.parse import unquote_to_bytes, urlsplit
 
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -25,36 +27,41 @@ _LOCAL_ADDRESSES = ("127.0.0.1", "::1", "169.254.169.254", "169.254.170.2", "169
 """Local addresses that bypass the proxy, listed singly because some SDKs do not understand networks in no_proxy."""
 
 _VARIABLE = "HOLDFAST_NODE_PROXY"
-_STANDARD_VARIABLES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy", "grpc_proxy", "no_grpc_proxy")
+_STANDARD_VARIABLES = ("https_proxy", "http_proxy", "no_proxy", "all_proxy", "grpc_proxy", "no_grpc_proxy")
 _DOMAIN = re.compile(r"\.?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*")
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
+
+
+class ProxyServer(NamedTuple):
+    """Where to connect, and the headers that authenticate to the proxy."""
+
+    host: str
+    port: int
+    headers: Mapping[str, str]
 
 
 @dataclass(frozen=True)
 class Proxy:
     """An HTTP proxy. The constructor raises ValueError for an invalid setting, without quoting it.
 
-    no_proxy: domains (with their subdomains), IP addresses and CIDR networks that are contacted directly."""
+    url: may contain a percent-encoded user name and password, for Basic authentication.
+    no_proxy: domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.
+    http_url: the proxy for plain HTTP, if that differs. Then an empty URL means no proxy for its scheme."""
 
-    url: str
+    url: str = field(repr=False)
     no_proxy: tuple[str, ...] = ()
+    http_url: str | None = field(default=None, repr=False)
 
     def __post_init__(self) -> None:
-        try:
-            parts = urlsplit(self.url)
-            valid = parts.hostname and parts.port and self.url.removesuffix("/") == f"http://{parts.netloc}"
-        except ValueError:
-            valid = False
-        if not valid or "@" in self.url:
-            raise ValueError("url must have the form http://HOST:PORT, without credentials")
-        if not all(_network(entry) or _DOMAIN.fullmatch(entry) for entry in self.no_proxy):
+        for url in (self.url,) if self.http_url is None else filter(None, (self.url, self.http_url)):
+            _parse_server(url)
+        if not all(map(_is_exclusion, self.no_proxy)):
             raise ValueError("each no_proxy entry must be a domain, an IP address or a CIDR network, without a port")
 
-    @property
-    def address(self) -> tuple[str, int]:
-        """The proxy's host and port."""
-        parts = urlsplit(self.url)
-        return parts.hostname or "", parts.port or 80
+    def server_for(self, scheme: str, host: str) -> ProxyServer | None:
+        """Return the proxy for requests to a host, or None to connect directly."""
+        url = self.http_url if scheme == "http" and self.http_url is not None else self.url
+        return _parse_server(url) if url and self.applies_to(host) else None
 
     def applies_to(self, host: str) -> bool:
         """Return whether requests to a host use the proxy. The host name is not resolved."""
@@ -66,6 +73,20 @@ class Proxy:
         return host != "metadata" and not any(f".{host}".endswith(f".{domain}") for domain in domains)
 
 
+def from_environment(environment: Mapping[str, str]) -> Proxy | None:
+    """Return the proxy that `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` configure for a Go program such as Vault.
+
+    A port in `NO_PROXY` is dropped, so the entry applies to the whole host. Raises ValueError for an unusable URL."""
+    https, http, excluded = (
+        (environment.get(name.upper()) or environment.get(name, "")).strip() for name in _STANDARD_VARIABLES[:3]
+    )
+    entries = [entry.strip() for entry in excluded.split(",")]
+    if "*" in entries or not (https or http):
+        return None
+    hosts = (entry if _network(entry) else re.sub(r":\d+$", "", entry).strip("*[]") for entry in entries)
+    return Proxy(_with_defaults(https), tuple(filter(_is_exclusion, hosts)), _with_defaults(http))
+
+
 def export(proxy: Proxy | None, environment: MutableMapping[str, str] = os.environ) -> None:
     """Remove inherited proxy variables and set those for `proxy`. Call this before any request is made.
 
@@ -73,8 +94,9 @@ def export(proxy: Proxy | None, environment: MutableMapping[str, str] = os.envir
     for name in [name for name in environment if name.lower() in (*_STANDARD_VARIABLES, _VARIABLE.lower())]:
         del environment[name]
     if proxy is not None:
-        environment[_VARIABLE] = json.dumps([proxy.url, *proxy.no_proxy])
-        environment["https_proxy"] = proxy.url
+        environment[_VARIABLE] = json.dumps([proxy.url, proxy.http_url, *proxy.no_proxy])
+        if proxy.url:
+            environment["https_proxy"] = proxy.url
         environment["no_proxy"] = ",".join((*_LOCAL_NAMES, *_LOCAL_ADDRESSES, *METADATA_ADDRESSES, *proxy.no_proxy))
 
 
@@ -82,8 +104,8 @@ def node_proxy() -> Proxy | None:
     """Return the proxy that this node, or the node that started this process, has exported."""
     if not (exported := os.environ.get(_VARIABLE)):
         return None
-    url, *no_proxy = json.loads(exported)
-    return Proxy(url, tuple(no_proxy))
+    url, http_url, *no_proxy = json.loads(exported)
+    return Proxy(url, tuple(no_proxy), http_url)
 
 
 def is_local(address: IpAddress) -> bool:
@@ -98,6 +120,32 @@ def unmapped(address: IpAddress) -> IpAddress:
     if address in _NAT64:
         return ipaddress.IPv4Address(int(address) & 0xFFFFFFFF)
     return address.ipv4_mapped or address.sixtofour or address
+
+
+def _parse_server(url: str) -> ProxyServer:
+    try:
+        parts = urlsplit(url)
+        host, port = parts.hostname, parts.port
+    except ValueError:
+        host = port = None
+    if not host or not port or url.removesuffix("/") != f"http://{parts.netloc}":
+        raise ValueError("url must have the form http://[USER:PASSWORD@]HOST:PORT")
+    if parts.username is None:
+        return ProxyServer(host, port, {})
+    credentials = b64encode(unquote_to_bytes(f"{parts.username}:{parts.password or ''}")).decode()
+    return ProxyServer(host, port, {"Proxy-Authorization": f"Basic {credentials}"})
+
+
+def _with_defaults(url: str) -> str:
+    """Add the scheme and the port that a proxy variable may omit."""
+    if not url:
+        return ""
+    url = (url if "://" in url else f"http://{url}").removesuffix("/")
+    return url if re.search(r":\d+$", url) else f"{url}:80"
+
+
+def _is_exclusion(entry: str) -> bool:
+    return bool(_network(entry) or _DOMAIN.fullmatch(entry))
 
 
 def _address(host: str) -> IpAddress | None:

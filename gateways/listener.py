@@ -17,7 +17,7 @@ from holdfast.gateways.http.exchange import send_error
 from holdfast.gateways.http.server import ConnectionLimit, Server
 from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.http.sockets import bind_tcp, bind_unix
-from holdfast.gateways.listener_rules import TIMEOUT_KEY, apply_rules, is_grpc
+from holdfast.gateways.listener_rules import PUBLIC_METRICS_KEY, TIMEOUT_KEY, apply_rules, is_grpc
 from holdfast.gateways.login_page import is_login_page, serve_login_page
 from holdfast.gateways.ui.gateway import is_ui_request
 from holdfast.gateways.vault.cors import serve_with_cors
@@ -33,6 +33,7 @@ class Gateways:
         requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, if it is enabled.
     get_settings: returns the cluster's settings for CORS and audited headers.
     is_vault_mode: returns whether the cluster is in Vault mode.
+    public_metrics: for `sys/metrics` on a listener that serves it without a token.
     """
 
     def __init__(
@@ -45,7 +46,9 @@ class Gateways:
         ui: App | None = None,
         get_settings: Callable[[], Awaitable[HttpSettings]] | None = None,
         is_vault_mode: Callable[[], Awaitable[bool]] | None = None,
+        public_metrics: App | None = None,
     ) -> None:
+        self._public_metrics = public_metrics
         self._is_vault_mode = is_vault_mode
         self._get_settings = get_settings
         self._grpc = grpc
@@ -68,6 +71,9 @@ class Gateways:
                 )
             )
         if scope["path"].startswith("/v1/"):
+            if PUBLIC_METRICS_KEY in scope and self._public_metrics is not None:
+                await self._public_metrics(scope, receive, send)
+                return
             if self._is_vault_mode is not None and await self._is_vault_mode():
                 VAULT_MODE.set(True)
             if settings.allowed_origins:

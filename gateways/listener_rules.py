@@ -1,4 +1,4 @@
-"""Applies a listener's request settings: X-Forwarded-For, size and duration limits, and custom response headers."""
+"""Applies a listener's request settings: X-Forwarded-For, limits, metrics access and custom response headers."""
 
 from __future__ import annotations
 
@@ -14,6 +14,9 @@ from holdfast.proto.errors import InvalidArgument
 TIMEOUT_KEY = "timeout_s"
 """The scope key of the listener's `max_request_duration`. A worker process relays it with the rest of the scope."""
 
+PUBLIC_METRICS_KEY = "public_metrics"
+"""The scope key that marks a read of `sys/metrics` on a listener with `unauthenticated_metrics_access`."""
+
 _SNAPSHOT_UPLOADS = {
     *(f"/v1/{path}" for path in SNAPSHOT_PATHS),
     "/holdfast.v1.SnapshotService/RestoreSnapshot",
@@ -23,6 +26,8 @@ _SNAPSHOT_UPLOADS = {
 
 def apply_rules(app: App, settings: ListenerSettings) -> App:
     """Wrap `app` for each setting that is in use. A listener with the default settings gets no wrapper."""
+    if settings.unauthenticated_metrics_access:
+        app = _mark_metrics(app)
     if settings.request_duration_max_s is not None:
         app = _limit_duration(app, settings.request_duration_max_s)
     if settings.request_bytes_max is not None:
@@ -52,6 +57,15 @@ def _resolve_client(app: App, forwarded_for: ForwardedFor) -> App:
             await send({"type": "http.response.body", "body": b""})
         else:
             await app(scope, receive, send)
+
+    return serve
+
+
+def _mark_metrics(app: App) -> App:
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["path"] == "/v1/sys/metrics" and scope["method"] == "GET":
+            scope[PUBLIC_METRICS_KEY] = True
+        await app(scope, receive, send)
 
     return serve
 

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 from typing import Annotated, Literal, NamedTuple, TypedDict
 
@@ -16,7 +17,8 @@ from holdfast.cluster.raft.autopilot import AutopilotConfig
 from holdfast.cluster.raft.timing import Limits, Timing
 from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.common.durations import seconds
-from holdfast.common.proxy import Proxy
+from holdfast.common.proxy import Proxy, from_environment
+from holdfast.common.references import resolve
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.azure.config import AzureConfig
@@ -263,12 +265,15 @@ class LeaseSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 class ProxySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The HTTP proxy for requests to external services. Peers, metadata services and ACME validation never use it.
 
-    url: the proxy, as http://HOST:PORT.
+    url: the proxy, as http://[USER:PASSWORD@]HOST:PORT, or an `env://` or `file://` reference to that.
     no_proxy: domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.
     """
 
     url: str
     no_proxy: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return "<ProxySettings>"  # the URL may contain a password
 
 
 class AuditDeviceSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -328,9 +333,17 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 def outbound_proxy(config: NodeConfig) -> Proxy | None:
-    """Return the configured proxy, if any. Raises ValueError if the setting is invalid."""
-    settings = config.outbound_proxy
-    return None if settings is None else Proxy(settings.url, settings.no_proxy)
+    """Return the configured proxy, if any. Raises ValueError if the setting is invalid.
+
+    The file's `vault_mode` decides about the proxy variables, because auto-unseal needs the proxy before the stored
+    setting can be read.
+    """
+    if (settings := config.outbound_proxy) is not None:
+        return Proxy(resolve(settings.url), settings.no_proxy)
+    try:
+        return from_environment(os.environ) if config.vault_mode else None
+    except ValueError as error:
+        raise ValueError(f"HTTPS_PROXY or HTTP_PROXY: the {error}") from None
 
 
 def client_listeners(config: NodeConfig) -> dict[str, ListenerConfig]:

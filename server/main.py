@@ -297,6 +297,8 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     from holdfast.server.memory import lock_memory
     from holdfast.server.telemetry.logging import configure
 
+    if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):
+        warnings.append("HTTPS_PROXY is ignored: set outbound_proxy or vault_mode in the configuration file")
     proxy.export(outbound_proxy(config))
     insecure.export(forbid=config.insecure_settings == "forbid")
     config = msgspec.structs.replace(config, log=_log_config(config.log, log_flags or {}))

@@ -109,7 +109,7 @@ from holdfast.server.sys.drill import DrillPaths
 from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
-from holdfast.server.sys.metrics import ObservingPaths
+from holdfast.server.sys.metrics import ObservingPaths, PublicMetrics
 from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.safety_copies import safety_copy_mounts
@@ -603,6 +603,7 @@ class Node:
         gateways = Gateways(
             get_settings=self._core.inspector.get_http_settings,
             is_vault_mode=self._core.inspector.is_vault_mode,
+            public_metrics=PublicMetrics(self._metrics, self._runtime),
             grpc=GrpcGateway(self._interceptor, methods),
             vault=VaultGateway(self._interceptor, self._handle, snapshots, self._remote_leader_address),
             azure=AzureGateway(self._interceptor, self._handle, self._config.azure),

@@ -24,6 +24,7 @@ def unwrap_vault_key(config: Path, seal_type: str) -> None:
     from holdfast.cluster.seal.providers.catalogue import TYPES
     from holdfast.cluster.seal.providers.contract import ProviderError, VaultKeyProvider
     from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
+    from holdfast.cluster.seal.providers.references import with_references_resolved
     from holdfast.server.config_file import load_vault_seal
 
     class Request(msgspec.Struct):
@@ -38,7 +39,9 @@ def unwrap_vault_key(config: Path, seal_type: str) -> None:
     parameters, credentials = load_vault_seal(config, seal_type)
     with own_output() as output:
         try:
-            provider = TYPES[seal_type].open(TYPES[seal_type].checked(parameters), credentials, "")
+            provider = TYPES[seal_type].open(
+                TYPES[seal_type].checked(parameters), with_references_resolved(credentials), ""
+            )
             if not isinstance(provider, VaultKeyProvider):
                 raise InvalidArgument(f"a Vault snapshot cannot be decrypted with a {seal_type} seal")
             output.write(provider.unwrap_vault_key(request.ciphertext, request.key_id))

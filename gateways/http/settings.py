@@ -62,6 +62,7 @@ class ListenerSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     max_request_duration: str | int | float | None = None
     http_idle_timeout: str | int | float | None = None
     custom_response_headers: dict[str, dict[str, tuple[str, ...]]] = {}  # msgspec copies it
+    unauthenticated_metrics_access: bool = False
     socket_mode: str = ""
     socket_user: str = ""
     socket_group: str = ""

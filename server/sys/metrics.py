@@ -13,6 +13,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, RawBody, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
+from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.proto.errors import NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import sys_mount
@@ -34,6 +35,31 @@ _LEVELS = {
 _NAMES = {logging.DEBUG: "debug", logging.INFO: "info", logging.WARNING: "warn", logging.ERROR: "error"}
 
 _OURS = "holdfast"
+
+
+async def _render(metrics: Metrics, runtime: Runtime, *, prometheus: bool) -> RawBody:
+    await metrics.refresh()
+    if prometheus:
+        return RawBody(content_type=CONTENT_TYPE, body=metrics.exposition())
+    summary = {"Timestamp": runtime.now().strftime("%Y-%m-%d %H:%M:%S +0000 UTC"), **metrics.summary()}
+    return RawBody(content_type="application/json", body=msgspec.json.encode(summary))
+
+
+class PublicMetrics:
+    """Serves `sys/metrics` without a token. As in Vault, it bypasses the core, so a sealed node responds too."""
+
+    def __init__(self, metrics: Metrics, runtime: Runtime) -> None:
+        self._metrics = metrics
+        self._runtime = runtime
+
+    async def __call__(self, scope: Scope, _receive: Receive, send: Send) -> None:
+        """Serve one scrape."""
+        scrapes = dict(scope["headers"]).get(b"accept", b"").startswith(b"application/openmetrics-text")
+        prometheus = scrapes or b"format=prometheus" in scope["query_string"].split(b"&")
+        raw = await _render(self._metrics, self._runtime, prometheus=prometheus)
+        headers = [(b"content-type", raw.content_type.encode()), (b"content-length", b"%d" % len(raw.body))]
+        await send({"type": "http.response.start", "status": 200, "headers": headers})
+        await send({"type": "http.response.body", "body": raw.body})
 
 
 class ObservingPaths:
@@ -97,12 +123,7 @@ class ObservingPaths:
         ]
 
     async def _read_metrics(self, ctx: ActionContext) -> Response:
-        await self._metrics.refresh()
-        if ctx.data["format"] == "prometheus":
-            return Response(raw=RawBody(content_type=CONTENT_TYPE, body=self._metrics.exposition()))
-        now = self._runtime.now()
-        summary = {"Timestamp": now.strftime("%Y-%m-%d %H:%M:%S +0000 UTC"), **self._metrics.summary()}
-        return Response(raw=RawBody(content_type="application/json", body=msgspec.json.encode(summary)))
+        return Response(raw=await _render(self._metrics, self._runtime, prometheus=ctx.data["format"] == "prometheus"))
 
     async def _read_calls(self, ctx: ActionContext) -> Response:
         now = self._runtime.wall_clock()

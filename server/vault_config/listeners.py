@@ -14,7 +14,7 @@ from holdfast.server.vault_config.reader import Block
 
 _DEFAULT = Address("127.0.0.1", 8200)
 _ALL_INTERFACES = "0.0.0.0"  # noqa: S104
-_OWN_RULES = ("bind", "tls_optional", "tls_client_ca_file", "custom_response_headers")
+_OWN_RULES = ("bind", "tls_optional", "tls_client_ca_file", "custom_response_headers", "unauthenticated_metrics_access")
 """The fields of ListenerSettings that are not simply copied from the setting of the same name."""
 
 
@@ -122,6 +122,10 @@ def _read_listener(block: Block, default_duration: str) -> Listener:
         del settings["tls_min_version"]
     if headers := block.value("custom_response_headers"):
         settings["custom_response_headers"] = _unwrap(headers)
+    for telemetry in block.blocks("telemetry", name="listener.telemetry"):
+        if telemetry.flag("unauthenticated_metrics_access"):
+            settings["unauthenticated_metrics_access"] = True
+        telemetry.finish()
     listener = Listener(block, address, _read_bind(block, "cluster_address"), client_ca_file, settings)
     block.finish()
     return listener

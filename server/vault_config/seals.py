@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from holdfast.common.references import resolve
 from holdfast.server.vault_config.reader import Block
 
 
@@ -78,17 +80,25 @@ def read_seals(top: Block) -> dict[str, Any]:
 def _read_key(block: Block) -> dict[str, str]:
     key = {}
     for setting in _KEYS[block.label]:
-        if value := block.text(setting.name, override=setting.override, fallback=setting.fallback).rstrip("/"):
+        try:
+            text = block.text(setting.name, override=setting.override, fallback=setting.fallback)
+            value = resolve(text, block.reader.environment).rstrip("/")
+        except ValueError as error:
+            block.reject(setting.name, str(error))
+            continue
+        if value:
             key[setting.target] = value
         elif setting.required:
             block.reject(setting.name, "missing")
     if "endpoint" in key and "://" not in key["endpoint"]:
         key["endpoint"] = f"https://{key['endpoint']}"
+    if portless := re.fullmatch(r"http(s?)://(\[.+\]|[^:/]+)", key.get("address", "")):
+        key["address"] += ":443" if portless[1] else ":80"  # as in Vault; the provider's own default is 8200
     return key
 
 
 def _read_credentials(block: Block, key: Mapping[str, str]) -> dict[str, Any]:
-    """Return the provider's entry in `seal.providers`. A secret in the environment is referred to, never copied."""
+    """Return the provider's entry in `seal.providers`. Secrets and references to secrets are not resolved here."""
     entry: dict[str, Any]
     if block.label == "awskms":
         entry = {name: block.text(name) for name in ("access_key", "secret_key", "session_token")}

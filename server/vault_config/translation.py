@@ -98,6 +98,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "log": _read_log(top),
         "audit": read_audit(top),
         "telemetry": _read_telemetry(top),
+        "outbound_proxy": _read_proxy(top),
         "insecure_settings": top.text("insecure_settings"),
         "vault_mode": top.reader.converting if (vault_mode := top.flag("vault_mode")) is None else vault_mode,
     }
@@ -145,6 +146,15 @@ def _read_log(top: Block) -> dict[str, str]:
         top.explain("log_level", f"{level} is now {LOG_ALIASES[level]}")
     log = {"level": LOG_ALIASES.get(level, level), "format": LOG_ALIASES.get(log_format, log_format)}
     return {name: value for name, value in log.items() if value}
+
+
+def _read_proxy(top: Block) -> dict[str, Any]:
+    """Read `outbound_proxy`, a block that Vault lacks."""
+    section: dict[str, Any] = {}
+    for block in top.blocks("outbound_proxy"):
+        section = {"url": block.text("url"), "no_proxy": block.strings("no_proxy")}
+        block.finish()
+    return section
 
 
 def _read_telemetry(top: Block) -> dict[str, Any]:

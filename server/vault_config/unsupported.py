@@ -24,7 +24,6 @@ IGNORED: Mapping[str, str] = {
     " detect_deadlocks imprecise_lease_role_tracking experiments enable_* administrative_namespace_path"
     " allow_audit_log_prefixing unsafe_* replication observations": "Holdfast has no such feature",
     "telemetry.*": "metrics are only scraped, at sys/metrics",
-    "listener.telemetry": "sys/metrics requires a token; node.yaml can open a metrics port that needs none",
     "listener.profiling listener.inflight_requests_logging": "Holdfast has no such endpoint",
     "listener.http_read_* listener.http_write_timeout listener.disable_request_limiter": "built-in limits apply",
     "listener.tls_prefer_server_cipher_suites listener.purpose": "Vault ignores it too",

@@ -26,6 +26,7 @@ api.max_request_size: The largest request body. It can only lower the [built-in 
 api.max_request_duration: The longest time that a request may take. It can only lower the built-in limit, and does not apply to streams.
 api.http_idle_timeout: Close a connection that has had no request for this long. By default, idle connections stay open.
 api.custom_response_headers: Extra response headers, by status (`default`, `4xx` or `404`) and then by name. Each has a list of values.
+api.unauthenticated_metrics_access: Whether `GET /v1/sys/metrics` needs no token on this listener. It then also works while the node is sealed, and is not audited.
 api.socket_mode: The octal file mode of a Unix socket, in quotes. Defaults to `600`.
 api.socket_user: The owner of a Unix socket, by name or id.
 api.socket_group: The group of a Unix socket, by name or id.
@@ -50,6 +51,7 @@ api.listeners[].max_request_size: Like `api.max_request_size`, for this listener
 api.listeners[].max_request_duration: Like `api.max_request_duration`, for this listener.
 api.listeners[].http_idle_timeout: Like `api.http_idle_timeout`, for this listener.
 api.listeners[].custom_response_headers: Like `api.custom_response_headers`, for this listener.
+api.listeners[].unauthenticated_metrics_access: Like `api.unauthenticated_metrics_access`, for this listener.
 api.listeners[].socket_mode: Like `api.socket_mode`, for this listener.
 api.listeners[].socket_user: Like `api.socket_user`, for this listener.
 api.listeners[].socket_group: Like `api.socket_group`, for this listener.
@@ -113,6 +115,8 @@ snapshots.keep_for: The age after which snapshots are deleted. The newest snapsh
 snapshots.s3.endpoint: The URL of an S3-compatible store. Defaults to AWS.
 snapshots.s3.region: The region of the bucket.
 snapshots.s3.path_style: Whether the bucket name is in the URL path instead of the host name.
+snapshots.s3.server_side_encryption: How the store encrypts each snapshot. Defaults to the bucket's setting.
+snapshots.s3.kms_key_id: The KMS key for `aws:kms` or `aws:kms:dsse`. Defaults to the key that AWS manages.
 snapshots.s3.ca_file: The CA of the S3 store. Defaults to the system's CAs.
 log.level: The lowest level that is logged to stderr.
 log.format: The format of log lines.
@@ -145,5 +149,5 @@ audit.devices[].description: A description of the device.
 audit.devices[].options: The device's options, as for `holdfast audit enable`.
 audit.allowed_destinations: The directories, files, Unix sockets, `host:port` patterns and `stdout` that devices enabled through the API [may use](../operations/audit.md#restrict-destinations). If omitted, all but the node's own files.
 audit.allow_api_creation: Whether audit devices can be enabled through the API. Existing devices are not affected.
-outbound_proxy.url: The [HTTP proxy](../operations/configure.md#outbound-proxy) for requests to external services, as `http://HOST:PORT`.
+outbound_proxy.url: The [HTTP proxy](../operations/configure.md#outbound-proxy) for requests to external services, as `http://[USER:PASSWORD@]HOST:PORT`, or as `env://NAME` or `file://PATH`.
 outbound_proxy.no_proxy: Domains (with their subdomains), IP addresses and CIDR networks that are contacted directly.

@@ -15,6 +15,7 @@ import msgspec
 
 from holdfast.cluster.seal.providers.urls import check_endpoint, check_https
 from holdfast.common.insecure import Risk, url_risks
+from holdfast.common.references import is_reference
 
 _FILE_BYTES_MAX = 64 * 1024
 
@@ -162,7 +163,7 @@ def risks(credentials: Credentials) -> list[Risk]:
         problem = "tls_skip_verify lets a man-in-the-middle read the token and the root key"
         found.append(Risk("tls_skip_verify", problem, "remove it, and name the transit server's CA file"))
     for kind, (name, remedy) in _INLINE_SECRETS.items():
-        if issubclass(type(credentials), kind) and getattr(credentials, name):
+        if issubclass(type(credentials), kind) and (value := getattr(credentials, name)) and not is_reference(value):
             found.append(Risk(name, f"{name} is a secret, and the configuration file contains it", remedy))
     return found
 

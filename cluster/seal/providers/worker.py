@@ -16,6 +16,7 @@ import msgspec
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
+from holdfast.cluster.seal.providers.references import with_references_resolved
 from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
 
 _SPARE_S = 2
@@ -24,7 +25,7 @@ _SPARE_S = 2
 def call_provider(order: ProviderRequest) -> ProviderResponse:
     """Call the provider, and convert any exception into an error response."""
     try:
-        provider = TYPES[order.type].open(order.parameters, order.credentials, order.spent)
+        provider = TYPES[order.type].open(order.parameters, with_references_resolved(order.credentials), order.spent)
         call = provider.wrap if order.operation == "wrap" else provider.unwrap
         return ProviderResponse(data=call(order.data, order.binding))
     except ProviderError as error:

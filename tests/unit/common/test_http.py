@@ -132,12 +132,20 @@ def test_abort_interrupts_a_request() -> None:
     assert not isinstance(raised.value, http.TimedOut)
 
 
+AUTHORIZATION = b"Proxy-Authorization: Basic dTpwQHNz\r\n"
+
+
+def with_password(url: str) -> Proxy:
+    return Proxy(url.replace("//", "//u:p%40ss@"))
+
+
 def test_an_auth_method_uses_the_exported_proxy() -> None:
     heads: list[bytes] = []
     with serving(replying(OK, heads=heads)) as url, mock.patch.dict(os.environ):
-        proxy.export(Proxy(url))
+        proxy.export(with_password(url))
         assert fetch("the server", "http://crl.invalid/a?b") == b"ok"
     assert heads[0].startswith(b"GET http://crl.invalid/a?b HTTP/1.1\r\nHost: crl.invalid\r\n")
+    assert AUTHORIZATION in heads[0]
 
 
 @pytest.mark.parametrize("server_name", ["127.0.0.1", ""])
@@ -155,7 +163,9 @@ def test_https_is_tunnelled_and_verified(tmp_path: Path, server_name: str) -> No
     tls = client_context(cadata=case.trusted)
     with (
         serving(tunnel) as url,
-        http.Connection("https://api.invalid", tls=tls, server_name=server_name, proxy=Proxy(url)) as connection,
+        http.Connection(
+            "https://api.invalid", tls=tls, server_name=server_name, proxy=with_password(url)
+        ) as connection,
     ):
         if server_name:
             assert connection.request("GET", "/a", limits=LIMITS).body == b"ok"
@@ -164,6 +174,7 @@ def test_https_is_tunnelled_and_verified(tmp_path: Path, server_name: str) -> No
             with pytest.raises(http.UntrustedCertificate, match="mismatch"):
                 connection.request("GET", "/a", limits=LIMITS)
     assert heads[0].startswith(b"CONNECT api.invalid:443 ")
+    assert [AUTHORIZATION in head for head in heads] == [True, False][: len(heads)]
 
 
 PROXY = Proxy("http://127.0.0.1:1", ("Corp.example", ".lab.example", "10.0.0.0/8", "2001:db8::1"))
@@ -182,10 +193,31 @@ def test_other_hosts_use_the_proxy(host: str) -> None:
     assert PROXY.applies_to(host)
 
 
-@pytest.mark.parametrize("url", ["", "p:3128", "https://p:1", "http://p", "http://u:secret@p:1", "http://p:1/x"])
+@pytest.mark.parametrize("url", ["", "p:3128", "https://p:1", "http://p", "http://u:secret@p", "http://p:1/x"])
 def test_an_invalid_proxy_url_is_rejected(url: str) -> None:
-    with pytest.raises(ValueError, match=r"^url must have the form http://HOST:PORT, without credentials$"):
+    with pytest.raises(ValueError, match=r"^url must have the form http://\[USER:PASSWORD@\]HOST:PORT$"):
         Proxy(url)
+
+
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [
+        ({}, None),
+        ({"HTTPS_PROXY": "p:1", "NO_PROXY": "a, *"}, None),
+        ({"HTTPS_PROXY": "p", "https_proxy": "q"}, Proxy("http://p:80", (), "")),
+        (
+            {"http_proxy": "http://p:1/", "no_proxy": "*.a, b:8,[::2]:1,::3,,?"},
+            Proxy("", (".a", "b", "::2", "::3"), "http://p:1"),
+        ),
+    ],
+)
+def test_proxy_variables_are_read_as_go_reads_them(variables: dict[str, str], expected: Proxy | None) -> None:
+    assert proxy.from_environment(variables) == expected
+
+
+def test_each_scheme_has_its_own_proxy_variable() -> None:
+    found = proxy.from_environment({"HTTPS_PROXY": "p:1"})
+    assert [found.server_for(scheme, "a.example") for scheme in ("https", "http")] == [("p", 1, {}), None]
 
 
 def test_inherited_proxy_variables_are_replaced() -> None:

@@ -1,4 +1,4 @@
-"""`holdfastd` takes its outbound proxy from node.yaml, and never from the environment."""
+"""`holdfastd` takes its outbound proxy from node.yaml, and from the environment only with `vault_mode`."""
 
 import os
 from pathlib import Path
@@ -18,7 +18,7 @@ URL = "http://127.0.0.1:3128"
 def test_a_node_runs_with_the_configured_proxy_only(settings: ProxySettings | None, tmp_path: Path) -> None:
     with (
         mock.patch.dict(os.environ, HTTPS_PROXY="http://127.0.0.1:1", https_proxy="http://127.0.0.1:1"),
-        mock.patch.object(main, "_load", return_value=mock.Mock(outbound_proxy=settings)),
+        mock.patch.object(main, "_load", return_value=mock.Mock(outbound_proxy=settings, vault_mode=False)),
         mock.patch.object(main, "_prepare_process"),
         mock.patch.object(main, "_log_config"),
         mock.patch("msgspec.structs.replace", lambda config, **_: config),

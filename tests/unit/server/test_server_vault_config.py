@@ -8,8 +8,11 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
+from holdfast.cluster.seal.providers.contract import ProviderError
+from holdfast.cluster.seal.providers.references import with_references_resolved
+from holdfast.common.proxy import Proxy
 from holdfast.server import identity
-from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s
+from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s, outbound_proxy
 from holdfast.server.config_file import load, parse
 from holdfast.server.convert import config_commands
 from holdfast.server.pki import create_ca, issue_node
@@ -300,3 +303,59 @@ def test_the_performance_multiplier_sets_the_election_timeout(multiplier: str, t
 def test_an_invalid_performance_multiplier_is_rejected(multiplier: str) -> None:
     with pytest.raises(ConfigError, match="performance_multiplier: write an integer from 0 to 10"):
         read(with_multiplier(multiplier))
+
+
+@pytest.mark.parametrize(
+    ("written", "used"),
+    [("https://lb/", "https://lb:443"), ("http://[::1]", "http://[::1]:80"), ("https://lb:8200", "https://lb:8200")],
+)
+def test_a_transit_address_without_a_port_has_the_port_of_its_scheme(written: str, used: str) -> None:
+    config = read(CHART + f'seal "transit" {{ address = "{written}" key_name = "k" }}')
+    assert config.seal.provider_keys["transit"]["address"] == used
+
+
+@pytest.mark.parametrize(
+    ("seal", "secret"),
+    [
+        ('"transit" { address = "https://a" key_name = "env://KEY"', "token"),
+        ('"awskms" { kms_key_id = "env://KEY" access_key = "id"', "secret_key"),
+        ('"azurekeyvault" { vault_name = "v" key_name = "env://KEY" tenant_id = "t" client_id = "c"', "client_secret"),
+        ('"pkcs11" { lib = "/lib.so" token_label = "t" key_label = "env://KEY"', "pin"),
+    ],
+)
+def test_references_in_a_seal_are_resolved_at_use_and_never_copied(
+    seal: str, secret: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("KEY", "the-key")
+    monkeypatch.setenv("SECRET", "hidden")
+    (tmp_path / "secret").write_text("hidden\n")
+    for reference in ("env://SECRET", f"file://{tmp_path}/secret"):
+        text = f'{CHART}seal {seal} {secret} = "{reference}" }}'
+        config = read(text)
+        [(name, entry)] = config.seal.providers.items()
+        assert "the-key" in config.seal.provider_keys[name].values()
+        assert getattr(with_references_resolved(entry), secret) == "hidden"
+        assert b"hidden" not in msgspec.json.encode(config)
+        assert "is a secret" not in warnings_of(text)
+    (tmp_path / "secret").unlink()
+    with pytest.raises(ProviderError, match="cannot be read"):
+        with_references_resolved(entry)
+
+
+def test_proxy_variables_apply_only_with_vault_mode_and_yield_to_the_block(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HTTPS_PROXY", "http://inherited:1")
+    monkeypatch.setenv("OWN", "http://user:password@own:2")
+    block = 'outbound_proxy { url = "env://OWN" no_proxy = ["corp.example"] }\n'
+    assert outbound_proxy(read(CHART)) is None
+    assert outbound_proxy(read(CHART + "vault_mode = true")) == Proxy("http://inherited:1", (), "")
+    assert outbound_proxy(read(CHART + block + "vault_mode = true")) == Proxy(os.environ["OWN"], ("corp.example",))
+
+
+def test_metrics_access_is_a_setting_of_one_listener() -> None:
+    listener = (
+        'listener "tcp" { address = "127.0.0.1:9" tls_disable = 1 telemetry { unauthenticated_metrics_access = 1 } }'
+    )
+    api = read(HCL + listener).api
+    assert (api.unauthenticated_metrics_access, api.listeners[0].unauthenticated_metrics_access) == (False, True)

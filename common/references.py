@@ -1,0 +1,35 @@
+"""Vault's indirect values: `env://NAME`, `file://PATH` and `string://TEXT`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+_VARIABLE, _FILE, _LITERAL = "env://", "file://", "string://"
+
+
+def is_reference(text: str) -> bool:
+    """Return whether a value names a variable or a file, and so is not itself a secret."""
+    return text.startswith((_VARIABLE, _FILE))
+
+
+def resolve(text: str, environment: Mapping[str, str] = os.environ) -> str:
+    """Return the value that `text` refers to, or else `text`. Raises ValueError, without quoting the value."""
+    if text.startswith(_VARIABLE):
+        name = text.removeprefix(_VARIABLE)
+        if not (value := environment.get(name, "").strip()):
+            raise ValueError(f"the environment variable {name} is not set")
+        return value
+    if text.startswith(_FILE):
+        path = Path(text.removeprefix(_FILE))
+        try:
+            value = path.read_text(encoding="utf-8").strip()
+        except OSError as error:
+            raise ValueError(f"{path} cannot be read: {error.strerror}") from None
+        except UnicodeDecodeError:
+            raise ValueError(f"{path} is not text") from None
+        if not value:
+            raise ValueError(f"{path} is empty")
+        return value
+    return text.removeprefix(_LITERAL)
