@@ -11,7 +11,7 @@ import contextlib
 import json
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import jwt
@@ -22,8 +22,9 @@ from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
 from holdfast.auth.common.kubernetes_pod import read_pod_credentials
 from holdfast.auth.common.rejections import LoginRejected, login_path
-from holdfast.auth.common.roles import AnyRole, Roles
+from holdfast.auth.common.roles import AnyRole, Roles, never_matches
 from holdfast.auth.common.settings import Settings
+from holdfast.common import insecure
 from holdfast.common.insecure import Risk, url_risks
 from holdfast.core.plugin import (
     Boolean,
@@ -37,6 +38,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.declared import Stored, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
@@ -62,39 +64,9 @@ _PATTERNS = {
 }
 """The globs that can match a name that Kubernetes allows: an RFC 1123 subdomain or label."""
 
-_CONFIG: Mapping[str, Field] = {
-    "kubernetes_host": Text("URL of the Kubernetes API server, such as https://10.0.0.1:6443.", required=True),
-    "kubernetes_ca_cert": Text(
-        "PEM-encoded CA certificates that verify the Kubernetes API server.", bytes_max=_TOKEN_BYTES_MAX
-    ),
-    "token_reviewer_jwt": Text(
-        "Service account token for calling the TokenReview API. If empty, the token of the node's pod is used"
-        " with that pod's API server, and otherwise the client's own token.",
-        bytes_max=_TOKEN_BYTES_MAX,
-        secret=True,
-    ),
-    "disable_local_ca_jwt": Boolean("Do not use the CA and service account token of the node's own pod."),
-    "disable_iss_validation": Boolean("Leave validation of the iss claim to the API server.", default=True),
-    "issuer": Text("Required iss claim, if disable_iss_validation is false.", default=""),
-    "pem_keys": Texts("PEM-encoded public keys or certificates. If set, one of them must have signed the token."),
-}
-_ROLE: Mapping[str, Field] = {
-    "bound_service_account_names": Texts(
-        "Service account names that can log in; * matches any characters.", default=None
-    ),
-    "bound_service_account_namespaces": Texts(
-        "Namespaces whose service accounts can log in; * matches any characters.", default=None
-    ),
-    "bound_service_account_namespace_selector": Selector(
-        "Label selector for further namespaces whose service accounts can log in.", default=None
-    ),
-    "audience": Text("Audience that the service account token must have.", default=None),
-    "alias_name_source": Text(
-        "Source of the entity alias: the service account's UID, or its namespace and name.",
-        choices=(_BY_UID, _BY_NAME),
-        default=None,
-    ),
-}
+_ANNOTATION = "vault.hashicorp.com/alias-metadata-"
+"""The prefix of the service account annotations that become alias metadata."""
+
 _LOGIN: Mapping[str, Field] = {
     "role": Text("Name of the role to log in with.", required=True),
     "jwt": Text("Service account token (JWT).", bytes_max=_TOKEN_BYTES_MAX, required=True, secret=True),
@@ -102,26 +74,63 @@ _LOGIN: Mapping[str, Field] = {
 
 
 class Config(Redacted, frozen=True, kw_only=True):
-    """The mount's configuration. `_CONFIG` describes the fields."""
+    """The mount's configuration."""
 
     format: int = 1
-    kubernetes_host: str
-    kubernetes_ca_cert: str = ""
-    token_reviewer_jwt: str = ""
-    disable_iss_validation: bool = True
-    disable_local_ca_jwt: bool = False
-    issuer: str = ""
-    pem_keys: tuple[str, ...] = ()
+    kubernetes_host: Annotated[
+        str, Text("URL of the Kubernetes API server, such as https://10.0.0.1:6443.", required=True)
+    ]
+    kubernetes_ca_cert: Annotated[
+        str, Text("PEM-encoded CA certificates that verify the Kubernetes API server.", bytes_max=_TOKEN_BYTES_MAX)
+    ] = ""
+    token_reviewer_jwt: Annotated[
+        str,
+        Text(
+            "Service account token for calling the TokenReview API. If empty, the token of the node's pod is used"
+            " with that pod's API server, and otherwise the client's own token.",
+            bytes_max=_TOKEN_BYTES_MAX,
+            secret=True,
+        ),
+    ] = ""
+    disable_iss_validation: Annotated[bool, Boolean("Leave validation of the iss claim to the API server.")] = True
+    disable_local_ca_jwt: Annotated[
+        bool, Boolean("Do not use the CA and service account token of the node's own pod.")
+    ] = False
+    issuer: Annotated[str, Text("Required iss claim, if disable_iss_validation is false.")] = ""
+    pem_keys: Annotated[
+        tuple[str, ...],
+        Texts("PEM-encoded public keys or certificates. If set, one of them must have signed the token."),
+        Stored(level=FeatureLevel.V0_3),
+    ] = ()
+    use_annotations_as_alias_metadata: Annotated[
+        bool,
+        Boolean(f"Copy the service account's {_ANNOTATION}* annotations to the alias metadata."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = False
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role of the `kubernetes` auth method: the service accounts that may log in. `_ROLE` describes the fields."""
+    """A role of the `kubernetes` auth method: the service accounts that may log in."""
 
-    bound_service_account_names: tuple[str, ...] = ()
-    bound_service_account_namespaces: tuple[str, ...] = ()
-    bound_service_account_namespace_selector: str = ""
-    audience: str = ""
-    alias_name_source: str = _BY_UID
+    bound_service_account_names: Annotated[
+        tuple[str, ...], Texts("Service account names that can log in; * matches any characters.", required=True)
+    ] = ()
+    bound_service_account_namespaces: Annotated[
+        tuple[str, ...], Texts("Namespaces whose service accounts can log in; * matches any characters.")
+    ] = ()
+    bound_service_account_namespace_selector: Annotated[
+        str,
+        Selector("Label selector for further namespaces whose service accounts can log in."),
+        Stored(level=FeatureLevel.V0_3),
+    ] = ""
+    audience: Annotated[str, Text("Audience that the service account token must have.")] = ""
+    alias_name_source: Annotated[
+        str,
+        Text(
+            "Source of the entity alias: the service account's UID, or its namespace and name.",
+            choices=(_BY_UID, _BY_NAME),
+        ),
+    ] = _BY_UID
 
     def risks(self) -> Sequence[Risk]:
         if all(any(not pattern.strip("*") for pattern in getattr(self, name)) for name in _PATTERNS):
@@ -165,7 +174,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     token = ctx.data["jwt"].strip()
     if not token.isascii() or not token.isprintable():
         raise LoginRejected("the JWT is malformed")
-    if not config.disable_iss_validation and _issuer(token) != (config.issuer or _ISSUER):
+    if not config.disable_iss_validation and _claims(token).get("iss") != (config.issuer or _ISSUER):
         raise LoginRejected("the iss claim does not match the configured issuer")
     if config.pem_keys:
         verify_jwt(token, [read_public_key(pem, "pem_keys") for pem in config.pem_keys], ())
@@ -177,6 +186,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         "role": name,
         "service_account_name": account,
         "service_account_namespace": namespace,
+        "service_account_secret_name": str(_claims(token).get("kubernetes.io/serviceaccount/secret.name", "")),
         "service_account_uid": uid,
     }
     known = {}
@@ -186,7 +196,10 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         labels = await ctx.compute(read_labels, config.kubernetes_host, ca_pem, reviewer, namespace)
         known[_LABELS] = json.dumps(labels)
     _check(role, metadata | known)
-    alias = uid if role.alias_name_source == _BY_UID else f"{namespace}/{account}"
+    if config.use_annotations_as_alias_metadata:
+        annotated = await ctx.compute(_read_annotations, config.kubernetes_host, ca_pem, reviewer, namespace, account)
+        metadata = annotated | metadata
+    alias = f"{namespace}/{account}" if role.alias_name_source == _BY_NAME else uid
     return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, known=known)
 
 
@@ -202,12 +215,12 @@ def _review(config: Config, token: str, audience: str) -> tuple[str, str, tuple[
     return ca_pem, reviewer, reviewed(host, ca_pem, reviewer, token, audience)
 
 
-def _issuer(token: str) -> Any:
-    """Return the unverified iss claim. The API server verifies the signature."""
+def _claims(token: str) -> Mapping[str, Any]:
+    """Return the unverified claims, or none if the token is not a JWT. The API server verifies the signature."""
     try:
-        return jwt.decode(token, options={"verify_signature": False}).get("iss")
+        return jwt.decode(token, options={"verify_signature": False})
     except jwt.PyJWTError:
-        raise LoginRejected("the JWT is malformed") from None
+        return {}
 
 
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
@@ -229,12 +242,25 @@ def _matches_any(patterns: Sequence[str], name: str) -> bool:
 
 def read_labels(host: str, ca_pem: str, reviewer: str, namespace: str) -> dict[str, str]:
     """Return a namespace's labels. Blocks. Raises Unavailable, also if the reviewer may not read the namespace."""
-    url = f"{host.rstrip('/')}/api/v1/namespaces/{quote(namespace, safe='')}"
+    return _read_metadata(host, ca_pem, reviewer, quote(namespace, safe=""), "labels")
+
+
+def _read_annotations(host: str, ca_pem: str, reviewer: str, namespace: str, account: str) -> dict[str, str]:
+    """Return the alias metadata in a service account's annotations. Blocks. Raises Unavailable."""
+    path = f"{quote(namespace, safe='')}/serviceaccounts/{quote(account, safe='')}"
+    annotations = _read_metadata(host, ca_pem, reviewer, path, "annotations")
+    # Kubernetes allows no other keys. The pattern keeps a key from posing as one that renewal trusts.
+    keys = filter(None, (re.fullmatch(rf"{re.escape(_ANNOTATION)}([\w.-]+)", key) for key in annotations))
+    return {key[1]: annotations[key[0]] for key in keys}
+
+
+def _read_metadata(host: str, ca_pem: str, reviewer: str, path: str, member: str) -> dict[str, str]:
+    url = f"{host.rstrip('/')}/api/v1/namespaces/{path}"
     document = fetch_json(_WHO, url, ca_pem, "", (("Authorization", f"Bearer {reviewer}"),))
     try:
-        return msgspec.convert(document["metadata"].get("labels") or {}, dict[str, str])
+        return msgspec.convert(document["metadata"].get(member) or {}, dict[str, str])
     except (KeyError, AttributeError, msgspec.ValidationError):
-        raise Unavailable(f"{_WHO} returned a malformed namespace") from None
+        raise Unavailable(f"{_WHO} returned malformed {member}") from None
 
 
 def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:
@@ -265,40 +291,33 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
     for pem in ctx.data["pem_keys"]:
         read_public_key(pem, "pem_keys")
-    if ctx.data["pem_keys"]:
-        (await view.feature_level()).require(FeatureLevel.V0_3, "pem_keys")
-    updates = {name: ctx.data[name] for name in _CONFIG if ctx.data[name] is not None}
-    return Config(**{**updates, **{name: updates[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}})
-
-
-def _config_response(config: Config) -> dict[str, Any]:
-    fields = {name: getattr(config, name) for name in _CONFIG if name != "token_reviewer_jwt"}
-    return {**fields, "pem_keys": list(config.pem_keys), "token_reviewer_jwt_set": bool(config.token_reviewer_jwt)}
+    trimmed = {name: ctx.data[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}
+    return updated(Config, {**ctx.data, **trimmed})
 
 
 def _check_role(role: Role) -> Sequence[str]:
-    selector = role.bound_service_account_namespace_selector
-    for name, valid in _PATTERNS.items():
-        if not getattr(role, name) and not (selector and name == "bound_service_account_namespaces"):
-            raise InvalidArgument(f"{name} is missing: list the names, or use * for all", field=name)
-        if not all(map(valid.fullmatch, getattr(role, name))):
-            raise InvalidArgument(
-                f"an entry of {name} can never match: use a lowercase Kubernetes name, with * as the only wildcard",
-                field=name,
-            )
-    warnings = []
+    if not (role.bound_service_account_namespaces or role.bound_service_account_namespace_selector):
+        name = "bound_service_account_namespaces"
+        raise InvalidArgument(f"{name} is missing: list the names, or use * for all", field=name)
+    warnings = list(
+        insecure.accept(
+            never_matches(name, "Kubernetes allows no such name", "use lower case, with * as the only wildcard")
+            for name, valid in _PATTERNS.items()
+            if not all(map(valid.fullmatch, getattr(role, name)))
+        )
+    )
     if not role.audience:
         warnings.append("without audience, the role also accepts tokens that were issued for other services")
     return warnings
 
 
-_ROLES = Roles(Role, _ROLE, _check_role, gated=("bound_service_account_namespace_selector",))
+_ROLES = Roles(Role, {}, _check_role, resets=["bound_service_account_namespace_selector"])
 
 _SETTINGS = Settings(
     Config,
-    _CONFIG,
+    parameters(Config, replaces=True),
     _config_from_request,
-    _config_response,
+    lambda config: response(config) | {"token_reviewer_jwt_set": bool(config.token_reviewer_jwt)},
     help="Configure access to the Kubernetes API server.",
     risks=lambda config: url_risks("kubernetes_host", config.kubernetes_host),
 )

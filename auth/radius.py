@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Annotated
 
 import msgspec
 
@@ -32,6 +32,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters, response, updated
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -39,22 +40,11 @@ from holdfast.proto.errors import InvalidArgument, Unavailable
 ATTEMPTS = 2
 """How many times a request is sent, because UDP datagrams can be lost."""
 
+TIMEOUT_S_MAX = 10
+"""The longest wait for the server, whatever read_timeout is. It is also Vault's default."""
+
 _REFUSED = "invalid username or password, or login is not allowed from this address"
 
-_SERVER: Mapping[str, Field] = {
-    "host": Text("Host name or IP address of the RADIUS server.", required=True, bytes_max=253),
-    "port": Integer("UDP port of the RADIUS server.", default=1812, minimum=1, maximum=65535),
-    "secret": Text("RADIUS shared secret. An update may omit it unless host changes.", secret=True),
-    "read_timeout": Duration("Timeout for the server's response, at most 10 seconds.", default=5, maximum=10),
-    "nas_identifier": Text("NAS-Identifier attribute to send with each request.", bytes_max=253),
-    "require_message_authenticator": Boolean("Require a Message-Authenticator (RFC 3579) in responses.", default=True),
-    "nas_port": Integer("NAS-Port attribute to send with each request.", default=10, maximum=2**32 - 1),
-}
-_CONFIG: Mapping[str, Field] = {
-    **_SERVER,
-    "unregistered_user_policies": Policies("Policies for users who have no entry in users/."),
-    **TOKEN_FIELDS,
-}
 _LOGIN: Mapping[str, Field] = {
     "username": Text("Username, if the path does not include it."),
     "password": Text("The user's password.", bytes_max=128, required=True, secret=True),
@@ -62,15 +52,20 @@ _LOGIN: Mapping[str, Field] = {
 
 
 class Server(Redacted, frozen=True, kw_only=True):
-    """The RADIUS server. `_SERVER` describes the fields."""
+    """The RADIUS server."""
 
-    host: str
-    port: int = 1812
-    secret: str
-    read_timeout: int = 5
-    nas_identifier: str = ""
-    nas_port: int = 10
-    require_message_authenticator: bool = True
+    host: Annotated[str, Text("Host name or IP address of the RADIUS server.", required=True, bytes_max=253)]
+    port: Annotated[int, Integer("UDP port of the RADIUS server.", maximum=65535)] = 1812
+    secret: Annotated[str, Text("RADIUS shared secret. An update may omit it unless host changes.", secret=True)] = ""
+    read_timeout: Annotated[
+        int, Duration(f"Timeout for the server's response. At most {TIMEOUT_S_MAX} seconds apply.")
+    ] = 5
+    dial_timeout: Annotated[int, Duration(no_effect("RADIUS uses UDP, so only read_timeout applies"))] = 10
+    nas_identifier: Annotated[str, Text("NAS-Identifier attribute to send with each request.", bytes_max=253)] = ""
+    nas_port: Annotated[int, Integer("NAS-Port attribute to send with each request.", maximum=2**32 - 1)] = 10
+    require_message_authenticator: Annotated[
+        bool, Boolean("Require a Message-Authenticator (RFC 3579) in responses.")
+    ] = True
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,7 +73,12 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     server: Server
-    unregistered: tuple[str, ...] = ()
+    unregistered: Annotated[
+        tuple[str, ...],
+        Policies("Policies for users who have no entry in users/.", as_written=True),
+        Stored(parameter="unregistered_user_policies"),
+    ] = ()
+    written: Written = ()
     params: TokenParams = TokenParams()
 
 
@@ -132,6 +132,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if not alias:
         raise LoginRejected("the RADIUS server rejected the username or password")
     login = await _login_of(view, config, name)
+    login = msgspec.structs.replace(login, alias_metadata={}) if ctx.vault_mode else login
     return msgspec.structs.replace(login, alias=alias, other_aliases=() if alias == name else (name,))
 
 
@@ -155,11 +156,11 @@ def accepted(server: Server, name: str, password: str) -> str:
         ) from None
     client = Client(
         server.host,
-        authport=server.port,
+        authport=server.port or 1812,
         secret=server.secret.encode(),
         dict=Dictionary(io.StringIO(_ATTRIBUTES)),
         retries=ATTEMPTS,
-        timeout=server.read_timeout / ATTEMPTS,
+        timeout=min(server.read_timeout or TIMEOUT_S_MAX, TIMEOUT_S_MAX) / ATTEMPTS,
         enforce_ma=server.require_message_authenticator,
     )
     request = client.CreateAuthPacket(code=packet.AccessRequest, User_Name=name, NAS_Port=server.nas_port)
@@ -195,31 +196,24 @@ ATTRIBUTE NAS-Identifier 32 string
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    fields = {name: ctx.data[name] for name in _SERVER}
-    if not fields["secret"]:
-        if before is None or before.server.host != fields["host"]:
-            raise InvalidArgument("secret is missing: send it whenever host changes", field="secret")
-        fields["secret"] = before.server.secret  # an update of other parameters does not need the secret
-    if "root" in ctx.data["unregistered_user_policies"]:
+    data = {**ctx.data, "host": ctx.data["host"] and ctx.data["host"].lower(), "secret": ctx.data["secret"] or None}
+    if before is None and ctx.like_vault and data["read_timeout"] is None:
+        data["read_timeout"] = TIMEOUT_S_MAX
+    server = updated(Server if before is None else before.server, data)
+    if not data["secret"] and (before is None or before.server.host.lower() != server.host.lower()):
+        raise InvalidArgument("secret is missing: send it whenever host changes", field="secret")
+    params = (TokenParams() if before is None else before.params).changed(data)
+    config = updated(before or Config, data, server=server, params=params)
+    if "root" in config.unregistered:
         raise InvalidArgument("an auth method cannot grant the root policy", field="unregistered_user_policies")
-    params = (TokenParams() if before is None else before.params).changed(ctx.data)
-    return Config(server=Server(**fields), unregistered=ctx.data["unregistered_user_policies"], params=params)
-
-
-def _stays(config: Config) -> dict[str, Any]:
-    server = {name: getattr(config.server, name) for name in _SERVER if name != "secret"}
-    return {**server, "unregistered_user_policies": config.unregistered}
-
-
-def _config_response(config: Config) -> dict[str, Any]:
-    return {**_stays(config), "unregistered_user_policies": list(config.unregistered), **config.params.to_response()}
+    return config
 
 
 _SETTINGS = Settings(
     Config,
-    _CONFIG,
+    {**parameters(Server), **parameters(Config), **TOKEN_FIELDS},
     _config_from_request,
-    _config_response,
+    lambda config: response(config.server) | response(config) | config.params.to_response(),
     help="Configure the RADIUS server and the shared secret.",
-    stays=_stays,
+    merges=True,
 )

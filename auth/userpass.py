@@ -1,7 +1,7 @@
 """The `userpass` auth method: users log in with a stored password. The API is Vault's.
 
 users/<name>           the password hash and the token parameters
-bcrypt/<cost>/<name>   empty: the user still has a bcrypt hash that was imported from Vault
+bcrypt/<cost>/<name>   empty: the user still has a bcrypt hash, from an import or from `password_hash`
 
 A user who is created without a password has the hash `passwords.UNKNOWN` and cannot log in until a password is set.
 An unknown user is rejected after the same work and with the same error as a wrong password. A hash with older
@@ -22,8 +22,9 @@ from holdfast.auth.common import bcrypt_hashes, passwords
 from holdfast.auth.common.passwords import PasswordHash
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
+from holdfast.auth.common.roles import deprecated_fields
 from holdfast.core.plugin import (
-    Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Login,
@@ -36,7 +37,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
-from holdfast.core.plugin.forms import Networks, Policies
+from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import Corruption, InvalidArgument
 
@@ -58,27 +59,14 @@ _PASSWORD = Text("The user's password.", bytes_max=PASSWORD_BYTES_MAX, secret=Tr
 
 _GIVEN = Text("The user's password.", required=True, bytes_max=PASSWORD_BYTES_MAX, secret=True)
 
-_USER_FIELDS: Mapping[str, Field] = {
-    "password": _PASSWORD,
-    **TOKEN_FIELDS,
-    "policies": Policies("Policies to attach to the user's tokens.", default=None, deprecated="token_policies"),
-    "ttl": Duration("Initial TTL of the user's tokens.", deprecated="token_ttl"),
-    "max_ttl": Duration("Maximum TTL of the user's tokens, including renewals.", deprecated="token_max_ttl"),
-    "bound_cidrs": Networks(
-        "CIDR blocks from which the user can log in.", default=None, deprecated="token_bound_cidrs"
-    ),
-}
+_HASH = Text(
+    "bcrypt hash of the user's password, instead of password.",
+    secret=True,
+    pattern=bcrypt_hashes.PATTERN,
+    rule="a bcrypt hash with a cost of 4 to 14",
+)
 
-_IMPORT_FIELDS: Mapping[str, Field] = {
-    "password_hash": Text(
-        "bcrypt hash of the user's password.",
-        required=True,
-        secret=True,
-        pattern=bcrypt_hashes.PATTERN,
-        rule="a bcrypt hash with a cost of 4 to 14",
-    ),
-    **TOKEN_FIELDS,
-}
+_CREDENTIALS: Mapping[str, Field] = {"password": _PASSWORD, "password_hash": _HASH}
 
 _OLDER = {
     "token_policies": "policies",
@@ -86,6 +74,8 @@ _OLDER = {
     "token_max_ttl": "max_ttl",
     "token_bound_cidrs": "bound_cidrs",
 }
+
+_USER_FIELDS: Mapping[str, Field] = {**_CREDENTIALS, **TOKEN_FIELDS, **deprecated_fields(_OLDER)}
 
 _WRITE_USER = Effect(
     "user.write",
@@ -95,7 +85,7 @@ _WRITE_USER = Effect(
 
 
 class _User(Redacted, frozen=True, kw_only=True):
-    """A user. bcrypt_hash: an imported hash, which applies instead of `password`."""
+    """A user. bcrypt_hash: a hash that was made elsewhere, which applies instead of `password`."""
 
     password: PasswordHash
     params: TokenParams = TokenParams()
@@ -119,7 +109,7 @@ class UserpassMethod:
             *_USERS.paths(),
             PathSpec(
                 "users/{username}/password",
-                {Operation.UPDATE: OperationSpec(_change_password, "Change a user's password.", {"password": _GIVEN})},
+                {Operation.UPDATE: OperationSpec(_change_password, "Change a user's password.", _CREDENTIALS)},
                 "Manage a user's password.",
                 captures=_USERS.captures,
                 caseless=True,
@@ -133,7 +123,7 @@ class UserpassMethod:
             ),
             PathSpec(
                 "import/users/{username}",
-                {Operation.UPDATE: OperationSpec(_import_user, "Import a user.", _IMPORT_FIELDS, imports=True)},
+                {Operation.UPDATE: OperationSpec(_import_user, "Import a user.", _USER_FIELDS, imports=True)},
                 "Import a user with the password hash from a Vault snapshot.",
                 captures=_USERS.captures,
                 caseless=True,
@@ -170,9 +160,7 @@ class _Users(Records[_User]):
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: _User | None
     ) -> RecordWithWarnings[_User]:
-        user = before or _User(password=passwords.UNKNOWN)
-        if ctx.data["password"]:
-            user = await _with_new_password(ctx, view, user)
+        user = await _with_credentials(ctx, view, before or _User(password=passwords.UNKNOWN))
         has_password = user.password != passwords.UNKNOWN or user.bcrypt_hash
         warnings = _advice(ctx.data["password"]) if has_password else (_NO_PASSWORD,)
         return msgspec.structs.replace(user, params=user.params.changed(ctx.data, aliases=_OLDER)), warnings
@@ -197,7 +185,9 @@ _name = _USERS.named
 
 async def _change_password(ctx: HandlerContext, view: StorageView) -> Response:
     user = await _USERS.known(ctx, view)
-    _USERS.put(view, _name(ctx), await _with_new_password(ctx, view, user))
+    if not (ctx.data["password"] or ctx.data["password_hash"]):
+        raise missing(_GIVEN, "password")
+    _USERS.put(view, _name(ctx), await _with_credentials(ctx, view, user))
     return Response(warnings=_advice(ctx.data["password"]))
 
 
@@ -228,7 +218,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise
     if bcrypt_hash or not user.password.current:
         _USERS.put(view, name, await _with_new_password(ctx, view, user))
-    return _login_of(user, name)
+    login = _login_of(user, name)
+    return msgspec.structs.replace(login, alias_metadata={}) if ctx.vault_mode else login
 
 
 def _pad_rejection(password: str, checked_bcrypt_hash: str, highest_cost: int) -> None:
@@ -245,13 +236,28 @@ async def _with_new_password(ctx: HandlerContext, view: StorageView, user: _User
     return msgspec.structs.replace(user, password=hashed, bcrypt_hash="")
 
 
+async def _with_credentials(ctx: HandlerContext, view: StorageView, user: _User) -> _User:
+    """Return the user with the request's password or password hash, if it has one."""
+    if not ctx.data["password_hash"]:
+        return await _with_new_password(ctx, view, user) if ctx.data["password"] else user
+    if ctx.data["password"]:
+        raise InvalidArgument(
+            '"password" and "password_hash" cannot be supplied together: send only one', field="password_hash"
+        )
+    (await view.feature_level()).require(FeatureLevel.V0_3, "password_hash")
+    await _USERS.forget(ctx, view, user)
+    user = msgspec.structs.replace(user, password=passwords.UNKNOWN, bcrypt_hash=ctx.data["password_hash"])
+    view.put(_bcrypt_index_path(_name(ctx), user), b"")
+    return user
+
+
 async def _import_user(ctx: HandlerContext, view: StorageView) -> Response:
-    name, params = _name(ctx), TokenParams().changed(ctx.data)
-    if (before := await _USERS.load(view, name)) is not None:
+    if not ctx.data["password_hash"]:
+        raise missing(_HASH, "password_hash")
+    if (before := await _USERS.load(view, _name(ctx))) is not None:
         await _USERS.forget(ctx, view, before)
-    user = _User(password=passwords.UNKNOWN, params=params, bcrypt_hash=ctx.data["password_hash"])
-    _USERS.put(view, name, user)
-    view.put(_bcrypt_index_path(name, user), b"")
+    user, _ = await _USERS.build_record(ctx, view, None)
+    _USERS.put(view, _name(ctx), user)
     return Response()
 
 

@@ -187,6 +187,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     display_name: a human-readable name, which the core prefixes with the mount path.
     metadata: shown in token lookups and in the audit log.
     alias_metadata: the metadata to store on the entity alias; None for all of `metadata`.
+    alias_custom_metadata: the custom metadata of the entity alias, if the login creates it.
     known: internal data that the method needs at renewal. It is never returned to clients.
     groups: the client's external group names; None if the method does not support groups.
     ttl_s: the initial TTL; 0 for the mount or system default.
@@ -208,6 +209,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     display_name: str = ""
     metadata: dict[str, str] = {}
     alias_metadata: dict[str, str] | None = None
+    alias_custom_metadata: dict[str, str] = {}
     known: dict[str, str] = {}
     ttl_s: int = 0
     max_ttl_s: int = 0

@@ -157,7 +157,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         if not contained(ctx.remote_address, secret.token_cidrs):
             raise LoginRejectedWithoutGuess("the client's address is not in the secret ID's token_bound_cidrs")
         cidrs = common(cidrs, secret.token_cidrs) or ()  # the role's CIDRs may have been narrowed since
-    return role.params.login(role.role_id, metadata=metadata, alias_metadata=known, bound_cidrs=cidrs)
+    of_alias = metadata if ctx.vault_mode else known
+    return role.params.login(role.role_id, metadata=metadata, alias_metadata=of_alias, bound_cidrs=cidrs)
 
 
 async def _use(ctx: HandlerContext, view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:

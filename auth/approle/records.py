@@ -15,11 +15,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, Redacted, StorageView
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Redacted, StorageView
+from holdfast.core.plugin.declared import Stored, Written, no_effect
+from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.core.plugin.records import decoded, find
@@ -32,16 +34,27 @@ class Role(Redacted, frozen=True, kw_only=True):
     """A role. Durations are in seconds, with 0 for no limit.
 
     uuid: links the role to its secret IDs; a role that is re-created under the same name gets a new UUID.
-    secret_id_num_uses: the use limit of a new secret ID, or 0 for none.
     hmac_key: for a role imported from Vault, the key under which Vault hashed its secret IDs.
     """
 
     uuid: str
     role_id: str
-    bind_secret_id: bool = True
-    secret_id_bound_cidrs: tuple[str, ...] = ()
-    secret_id_num_uses: int = 0
-    secret_id_ttl: int = 0
+    bind_secret_id: Annotated[bool, Boolean("Require a secret ID to log in. Defaults to true.")] = True
+    secret_id_bound_cidrs: Annotated[
+        tuple[str, ...],
+        Networks("CIDR blocks from which the role's secret IDs can be used.", as_written=True),
+        Stored(alias="bound_cidr_list"),
+    ] = ()
+    secret_id_num_uses: Annotated[
+        int, Integer("Number of times that each secret ID can be used. 0 means unlimited.", maximum=2**31 - 1)
+    ] = 0
+    secret_id_ttl: Annotated[int, Duration("TTL of each secret ID. 0 means that secret IDs do not expire.")] = 0
+    local_secret_ids: Annotated[
+        bool, Boolean(no_effect("secret IDs are replicated with their role") + " Only a new role can set it.")
+    ] = False
+    written: Written = ()
+    cidrs_were_cleared: bool = False
+    """Whether a read shows no secret_id_bound_cidrs as [] instead of null, as Vault does once [] was written."""
     params: TokenParams = TokenParams()
     hmac_key: str = ""
     format: int = 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -19,21 +20,10 @@ from holdfast.auth.approle.records import (
     role_name,
 )
 from holdfast.auth.common.records import Records, RecordWithWarnings
-from holdfast.core.plugin import (
-    Boolean,
-    Duration,
-    Field,
-    HandlerContext,
-    Integer,
-    Operation,
-    OperationSpec,
-    PathSpec,
-    Response,
-    StorageView,
-    Text,
-)
+from holdfast.auth.common.roles import deprecated_fields
+from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.declared import defaults, parameters, response, updated
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
-from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
@@ -42,48 +32,17 @@ DELETED_WITH_ROLE_MAX = 100
 
 _ID = Text("Role ID. A new role gets a random one by default.", bytes_max=512)
 
-_OWN: Mapping[str, Field] = {
-    "bind_secret_id": Boolean("Require a secret ID to log in. Defaults to true."),
-    "secret_id_bound_cidrs": Networks("CIDR blocks from which the role's secret IDs can be used.", default=None),
-    "secret_id_num_uses": Integer(
-        "Number of times that each secret ID can be used. 0 means unlimited.", maximum=2**31 - 1
-    ),
-    "secret_id_ttl": Duration("TTL of each secret ID. 0 means that secret IDs do not expire."),
-    "local_secret_ids": Boolean("Must be false: secret IDs are always stored with their role."),
-}
+_OLDER = {"token_policies": "policies", "token_period": "period"}
 
-_OLDER: Mapping[str, tuple[str, Field]] = {
-    "policies": (
-        "token_policies",
-        Policies("Policies to attach to the role's tokens.", default=None, deprecated="token_policies"),
-    ),
-    "period": (
-        "token_period",
-        Duration("Period of the role's tokens, if they are periodic.", deprecated="token_period"),
-    ),
-    "bound_cidr_list": (
-        "secret_id_bound_cidrs",
-        Networks(
-            "CIDR blocks from which the role's secret IDs can be used.",
-            default=None,
-            deprecated="secret_id_bound_cidrs",
-        ),
-    ),
-}
-"""The deprecated names of AppRole role parameters."""
+_FIELDS: Mapping[str, Field] = {"role_id": _ID, **parameters(Role), **TOKEN_FIELDS, **deprecated_fields(_OLDER)}
 
-_FIELDS: Mapping[str, Field] = {
-    "role_id": _ID,
-    **_OWN,
-    **TOKEN_FIELDS,
-    **{name: field for name, (_, field) in _OLDER.items()},
-}
+_DEFAULTS = defaults(Role) | defaults(TokenParams)
 
 _ONE_BY_ONE = {
     "policies": "token_policies",
     "period": "token_period",
     "bound-cidr-list": "secret_id_bound_cidrs",
-    **{name.replace("_", "-"): name for name in (*_OWN, *TOKEN_FIELDS)},
+    **{name.replace("_", "-"): name for name in _DEFAULTS if name != "alias_metadata"},
 }
 """Maps the last path segment to the parameter that the path reads and writes."""
 
@@ -124,6 +83,8 @@ def _effects() -> Sequence[Effect]:
 def _one(path: str, name: str) -> PathSpec:
     member = name if path.replace("-", "_") == name else path.replace("-", "_")
     takes = {name: _FIELDS[name], member: _FIELDS.get(member, _FIELDS[name])}
+    if path == "policies":  # Vault normalizes both names here
+        takes[name] = dataclasses.replace(takes[member], deprecated="")
     return PathSpec(
         f"role/{{role_name}}/{path}",
         {
@@ -146,14 +107,9 @@ def _required(field: Text) -> Text:
 
 
 def _role_response(role: Role) -> dict[str, Any]:
-    return {
-        "bind_secret_id": role.bind_secret_id,
-        "secret_id_bound_cidrs": list(role.secret_id_bound_cidrs) or None,
-        "secret_id_num_uses": role.secret_id_num_uses,
-        "secret_id_ttl": role.secret_id_ttl,
-        "local_secret_ids": False,
-        **role.params.to_response(),
-    }
+    data = response(role) | role.params.to_response()
+    data.pop("bound_cidr_list", None)  # Vault returns only the other deprecated names
+    return data | {"secret_id_bound_cidrs": data["secret_id_bound_cidrs"] or ([] if role.cidrs_were_cleared else None)}
 
 
 class _Roles(Records[Role]):
@@ -162,13 +118,17 @@ class _Roles(Records[Role]):
     ) -> RecordWithWarnings[Role]:
         role, name = before, role_name(ctx)
         if role is None:
-            role = Role(uuid=ctx.random_bytes(16).hex(), role_id=ctx.data["role_id"] or _drawn(ctx))
+            role = Role(
+                uuid=ctx.random_bytes(16).hex(),
+                role_id=ctx.data["role_id"] or _drawn(ctx),
+                local_secret_ids=bool(ctx.data["local_secret_ids"]),
+            )
             await _index(ctx, view, name, role, role.role_id, None)
             view.put(f"owner/{role.uuid}", name.encode())
         elif ctx.data["role_id"] and ctx.data["role_id"] != role.role_id:
             await _index(ctx, view, name, role, ctx.data["role_id"], role.role_id)
             role = msgspec.structs.replace(role, role_id=ctx.data["role_id"])
-        return _apply_updates(role, ctx.data), ()
+        return _with_request(role, ctx), ()
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
         return _role_response(record)
@@ -194,18 +154,19 @@ _ROLES = _Roles(
 )
 
 
+def _with_request(role: Role, ctx: HandlerContext) -> Role:
+    if ctx.like_vault and () in (ctx.data.get("secret_id_bound_cidrs"), ctx.data.get("bound_cidr_list")):
+        role = msgspec.structs.replace(role, cidrs_were_cleared=True)
+    return _apply_updates(role, ctx.data)
+
+
 def _apply_updates(role: Role, data: Mapping[str, Any]) -> Role:
-    updates = {name: data[name] for name in data if data[name] is not None}
-    for older, (name, _) in _OLDER.items():
-        if older in updates:
-            updates.setdefault(name, updates.pop(older))
-    if updates.get("local_secret_ids"):
+    changed = updated(role, data, params=role.params.changed(data, aliases=_OLDER))
+    if changed.local_secret_ids != role.local_secret_ids:
         raise InvalidArgument(
-            "local_secret_ids is not supported, because secret IDs are stored with their role: omit it",
+            "local_secret_ids can only be modified during role creation: delete the role and create it again",
             field="local_secret_ids",
         )
-    changes = {name: updates[name] for name in _OWN if name in updates and name != "local_secret_ids"}
-    changed = msgspec.structs.replace(role, params=role.params.changed(updates), **changes)
     if not changed.bind_secret_id and not (changed.secret_id_bound_cidrs or changed.params.token_bound_cidrs):
         raise InvalidArgument(
             "a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs: otherwise anyone"
@@ -251,19 +212,15 @@ async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, member
 
 async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
     role = await known_role(ctx, view)
-    values = [value for value in ctx.data.values() if value is not None]
-    if len(values) != 1:
+    if sum(value is not None for value in ctx.data.values()) != 1:
         raise InvalidArgument(
             f"send exactly one value for {name}: use either that parameter or its alias, if it has one", field=name
         )
-    _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: values[0]}))
+    _ROLES.put(view, role_name(ctx), _with_request(role, ctx))
     return Response()
 
 
 async def _reset_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
     role = await known_role(ctx, view)
-    default = getattr(TokenParams(), name, None)
-    if name in _OWN and name != "local_secret_ids":
-        default = getattr(Role(uuid="", role_id=""), name)
-    _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: default}))
+    _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: _DEFAULTS[name]}))
     return Response()

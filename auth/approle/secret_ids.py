@@ -197,11 +197,12 @@ async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
     _, _, secret = await _load_requested_secret_id(ctx, view)
     if secret.ended(ctx.now):
         raise NotFound("the secret ID does not exist or has expired")
+    never = "0001-01-01T00:00:00Z" if ctx.like_vault else None
     return Response(
         data={
             "cidr_list": list(secret.cidrs),
             "creation_time": rfc3339(secret.created),
-            "expiration_time": None if secret.expires is None else rfc3339(secret.expires),
+            "expiration_time": never if secret.expires is None else rfc3339(secret.expires),
             "last_updated_time": rfc3339(secret.updated),
             "metadata": secret.metadata,
             "secret_id_accessor": secret.accessor,

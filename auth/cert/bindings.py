@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Annotated, Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -15,15 +15,21 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from holdfast.auth.cert.revocation import SERVERS_MAX
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole, reject_templates
+from holdfast.auth.common.roles import AnyRole, never_matches, template_risks
+from holdfast.common.insecure import Risk
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
+from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
 
 NAME_BYTES_MAX = 512
 """The length limit of the name that becomes the entity alias."""
 
+_PEM_BYTES_MAX = 64 * 1024
 _CHAIN_MAX = 16
+_DEPTH_MAX = 8
 _BLOCK = re.compile("-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----")
 _STRINGS = frozenset((0x0C, 0x12, 0x13, 0x14, 0x16, 0x1B))
 """The ASN.1 tags of UTF8String, NumericString, PrintableString, T61String, IA5String and GeneralString."""
@@ -41,29 +47,65 @@ _FORMS = {
 
 _UNREADABLE = (ValueError, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType)
 
+_OF_LEAVES = (x509.KeyUsage, x509.ExtendedKeyUsage, x509.BasicConstraints, x509.SubjectAlternativeName)
+"""The extensions that may be critical in a client's certificate."""
+
 _CLIENT = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 
 
-class Role(AnyRole, frozen=True, kw_only=True):
-    """A role of the `cert` auth method: a trusted certificate and constraints on clients. See `engine.ROLE`."""
+def _names(help_: str) -> Texts:
+    return Texts(f"Allowed {help_}. The certificate must match at least one; * matches any characters.")
 
-    certificate: str = ""
-    allowed_names: tuple[str, ...] = ()
-    allowed_common_names: tuple[str, ...] = ()
-    allowed_dns_sans: tuple[str, ...] = ()
-    allowed_email_sans: tuple[str, ...] = ()
-    allowed_uri_sans: tuple[str, ...] = ()
-    allowed_organizational_units: tuple[str, ...] = ()
-    allowed_organizations: tuple[str, ...] = ()
-    required_extensions: tuple[str, ...] = ()
-    allowed_metadata_extensions: tuple[str, ...] = ()
-    display_name: str = ""
-    ocsp_enabled: bool = False
-    ocsp_servers_override: tuple[str, ...] = ()
-    ocsp_ca_certificates: str = ""
-    ocsp_fail_open: bool = False
-    ocsp_query_all_servers: bool = False
-    ocsp_this_update_max_age: int = 0
+
+class Role(AnyRole, frozen=True, kw_only=True):
+    """A role of the `cert` auth method: a trusted certificate and constraints on clients."""
+
+    certificate: Annotated[
+        str, Text("PEM-encoded CA certificate to trust, or a single client certificate.", bytes_max=_PEM_BYTES_MAX)
+    ] = ""
+    allowed_names: Annotated[tuple[str, ...], _names("common names, DNS SANs or email SANs")] = ()
+    allowed_common_names: Annotated[tuple[str, ...], _names("common names")] = ()
+    allowed_dns_sans: Annotated[tuple[str, ...], _names("DNS SANs")] = ()
+    allowed_email_sans: Annotated[tuple[str, ...], _names("email SANs")] = ()
+    allowed_uri_sans: Annotated[tuple[str, ...], _names("URIs")] = ()
+    allowed_organizational_units: Annotated[tuple[str, ...], _names("organizational units")] = ()
+    allowed_organizations: Annotated[tuple[str, ...], _names("organizations")] = ()
+    required_extensions: Annotated[
+        tuple[str, ...],
+        Texts(
+            "Extensions that the certificate must have, as OID:VALUE or hex:OID:DER; * in a value matches any"
+            " characters."
+        ),
+    ] = ()
+    allowed_metadata_extensions: Annotated[
+        tuple[str, ...], Texts("OIDs of the extensions to copy into token metadata.")
+    ] = ()
+    display_name: Annotated[str, Text("Display name of the role's tokens. Defaults to the role's name.")] = ""
+    ocsp_enabled: Annotated[bool, Boolean("Check the certificate's revocation status with OCSP at each login.")] = False
+    ocsp_servers_override: Annotated[
+        tuple[str, ...],
+        Texts(
+            "URLs of the OCSP servers, which are tried in order. Defaults to those in the certificates.",
+            count_max=SERVERS_MAX,
+        ),
+    ] = ()
+    ocsp_ca_certificates: Annotated[
+        str,
+        Text(
+            "PEM-encoded certificates that may sign OCSP responses, in addition to the issuing CA.",
+            bytes_max=_PEM_BYTES_MAX,
+        ),
+    ] = ""
+    ocsp_fail_open: Annotated[bool, Boolean("Allow the login if the OCSP servers give no valid response.")] = False
+    ocsp_query_all_servers: Annotated[bool, Boolean("Require every OCSP server to report the certificate as good.")] = (
+        False
+    )
+    ocsp_this_update_max_age: Annotated[
+        int,
+        Duration("Maximum age of an OCSP response (thisUpdate); 0 for no limit before its nextUpdate."),
+        Stored(level=FeatureLevel.V0_3),
+    ] = 0
+    ocsp_max_retries: Annotated[int, Integer(no_effect("the client retries a failed login"))] = 4
 
 
 class ClientCertificate:
@@ -199,7 +241,9 @@ def _verify_chain(
         raise LoginRejected("the certificate does not chain to a CA of the role")
     if presented.certificate.version is x509.Version.v1:
         return _verify_version_1(trusted, presented.certificate, now)
-    policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(8)
+    if any(_is_eddsa(certificate) for certificate in (presented.certificate, *presented.others)):
+        return _verify_eddsa(trusted, presented, now)
+    policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(_DEPTH_MAX)
     policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
     return policy.build_client_verifier().verify(presented.certificate, presented.others).chain
 
@@ -212,14 +256,52 @@ def _verify_version_1(
     if len(certificate.extensions) or not certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc:
         raise verification.VerificationError
     for authority in trusted:
-        if _may_issue_version_1(authority, now) and _has_signed(authority, certificate):
-            if not isinstance(certificate.signature_hash_algorithm, hashes.SHA256 | hashes.SHA384 | hashes.SHA512):
-                break
+        if _has_issued(authority, certificate, now):
             return certificate, authority
     raise verification.VerificationError
 
 
-def _may_issue_version_1(authority: x509.Certificate, now: datetime) -> bool:
+def _verify_eddsa(
+    trusted: Sequence[x509.Certificate], presented: ClientCertificate, now: datetime
+) -> Sequence[x509.Certificate]:
+    """Verify a chain with Ed25519 signatures, which cryptography's verifier rejects."""
+    chain, usages = [presented.certificate], presented.extension(x509.ExtendedKeyUsage)
+    if (
+        not chain[0].not_valid_before_utc <= now <= chain[0].not_valid_after_utc
+        or (usages is not None and _CLIENT.isdisjoint(usages))
+        or any(item.critical and not isinstance(item.value, _OF_LEAVES) for item in chain[0].extensions)
+    ):
+        raise verification.VerificationError
+    while len(chain) <= _DEPTH_MAX:
+        candidates = (ca for ca in (*trusted, *presented.others[:_CHAIN_MAX]) if ca not in chain)
+        if (issuer := next((ca for ca in candidates if _has_issued(ca, chain[-1], now)), None)) is None:
+            break
+        below_max = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
+        if below_max is not None and len(chain) - 1 > below_max:
+            break
+        chain.append(issuer)
+        if issuer in trusted:
+            return chain
+    raise verification.VerificationError
+
+
+def _is_eddsa(certificate: x509.Certificate) -> bool:
+    return certificate.signature_algorithm_oid == x509.SignatureAlgorithmOID.ED25519
+
+
+def _has_issued(authority: x509.Certificate, certificate: x509.Certificate, now: datetime) -> bool:
+    """Return whether a valid CA without constraints signed a certificate with a strong algorithm."""
+    return (
+        _may_issue(authority, now)
+        and _has_signed(authority, certificate)
+        and (
+            _is_eddsa(certificate)
+            or isinstance(certificate.signature_hash_algorithm, hashes.SHA256 | hashes.SHA384 | hashes.SHA512)
+        )
+    )
+
+
+def _may_issue(authority: x509.Certificate, now: datetime) -> bool:
     key = authority.public_key()
     if not is_authority(authority) or (isinstance(key, rsa.RSAPublicKey) and key.key_size < 2048):
         return False
@@ -261,14 +343,14 @@ def check(role: Role, presented: ClientCertificate) -> None:
             raise LoginRejected(f"the extension {oid} does not match required_extensions")
 
 
-def check_patterns(role: Role) -> None:
-    """Raise InvalidArgument if one of a role's patterns can match no certificate."""
+def pattern_risks(role: Role) -> Iterator[Risk]:
+    """Yield a risk for each parameter with a pattern that can match no certificate."""
     for name, (valid, form) in _FORMS.items():
         if not all(re.fullmatch(valid, pattern, re.DOTALL) for pattern in getattr(role, name)):
-            raise InvalidArgument(f"each entry of {name} must have the form {form}, or it can never match", field=name)
+            yield never_matches(name, "it is malformed", f"use the form {form}")
     for name in role.__struct_fields__:
         if name.startswith("allowed_"):
-            reject_templates(name, getattr(role, name))
+            yield from template_risks(name, getattr(role, name))
 
 
 def metadata(role: Role, name: str, presented: ClientCertificate) -> Mapping[str, str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 from cryptography import x509
@@ -20,21 +20,23 @@ from holdfast.auth.cert import crls as lists
 from holdfast.auth.cert.bindings import ClientCertificate, Role
 from holdfast.auth.cert.revocation import Revoked, check_ocsp
 from holdfast.auth.common.http_client import check_http_url
+from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
-    Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
+    Integer,
     Login,
     PathSpec,
     StorageView,
     Text,
-    Texts,
 )
+from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -42,70 +44,30 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 TRIED_MAX = 256
 """How many roles are tried for a login that names no role."""
 
-SERVERS_MAX = 4
-
 _REFUSED = "the client certificate is missing, or no role accepts it"
-_PEM_BYTES_MAX = 64 * 1024
 _ISSUER = "certificate_issuer"
 """Recorded with a token: the name of the client certificate's CA, as hexadecimal DER."""
 _KEY = "certificate_key"
 """Recorded with a token: the SHA-256 of the client certificate's public key."""
 
-_CONFIG: Mapping[str, Field] = {
-    "disable_binding": Boolean(
-        "Allow token renewal without the client certificate that was used to log in.", default=False
-    ),
-    "enable_identity_alias_metadata": Boolean(
-        "Copy the certificate's metadata to the entity alias, for use in policy templates.", default=False
-    ),
-}
-
-
-def _names(help_: str) -> Texts:
-    return Texts(f"Allowed {help_}. The certificate must match at least one; * matches any characters.", default=None)
-
-
-ROLE: Mapping[str, Field] = {
-    "certificate": Text(
-        "PEM-encoded CA certificate to trust, or a single client certificate.", bytes_max=_PEM_BYTES_MAX, default=None
-    ),
-    "allowed_names": _names("common names, DNS SANs or email SANs"),
-    "allowed_common_names": _names("common names"),
-    "allowed_dns_sans": _names("DNS SANs"),
-    "allowed_email_sans": _names("email SANs"),
-    "allowed_uri_sans": _names("URIs"),
-    "allowed_organizational_units": _names("organizational units"),
-    "allowed_organizations": _names("organizations"),
-    "required_extensions": Texts(
-        "Extensions that the certificate must have, as OID:VALUE or hex:OID:DER; * in a value matches any characters.",
-        default=None,
-    ),
-    "allowed_metadata_extensions": Texts("OIDs of the extensions to copy into token metadata.", default=None),
-    "display_name": Text("Display name of the role's tokens. Defaults to the role's name.", default=None),
-    "ocsp_enabled": Boolean("Check the certificate's revocation status with OCSP at each login."),
-    "ocsp_servers_override": Texts(
-        "URLs of the OCSP servers, which are tried in order.", count_max=SERVERS_MAX, default=None
-    ),
-    "ocsp_ca_certificates": Text(
-        "PEM-encoded certificates that may sign OCSP responses, in addition to the issuing CA.",
-        bytes_max=_PEM_BYTES_MAX,
-        default=None,
-    ),
-    "ocsp_fail_open": Boolean("Allow the login if the OCSP servers give no valid response."),
-    "ocsp_query_all_servers": Boolean("Require every OCSP server to report the certificate as good."),
-    "ocsp_this_update_max_age": Duration(
-        "Maximum age of an OCSP response (thisUpdate); 0 for no limit before its nextUpdate."
-    ),
-}
 _LOGIN: Mapping[str, Field] = {"name": Text("Name of the role to log in with. By default all roles are tried.")}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """The mount's configuration. `_CONFIG` describes the fields."""
+    """The mount's configuration."""
 
     format: int = 1
-    disable_binding: bool = False
-    enable_identity_alias_metadata: bool = False
+    disable_binding: Annotated[
+        bool, Boolean("Allow token renewal without the client certificate that was used to log in.")
+    ] = False
+    enable_identity_alias_metadata: Annotated[
+        bool, Boolean("Copy the certificate's metadata to the entity alias, for use in policy templates.")
+    ] = False
+    enable_metadata_on_failures: Annotated[
+        bool, Boolean(no_effect("the node's log has the reason for a failed login"))
+    ] = False
+    ocsp_cache_size: Annotated[int, Integer(no_effect("OCSP responses are not cached"))] = 0
+    role_cache_size: Annotated[int, Integer(no_effect("roles share the node's cache"), minimum=-1)] = 0
 
 
 class CertMethod:
@@ -272,40 +234,42 @@ def _check_role(role: Role) -> Sequence[str]:
             "certificate is missing: provide a CA certificate or the client's own", field="certificate"
         )
     first, *others = bindings.read(role.certificate, "certificate")
-    bindings.check_patterns(role)
+    warnings = insecure.accept(bindings.pattern_risks(role))
     _responders(role)
     for url in role.ocsp_servers_override:
         check_http_url(url, "ocsp_servers_override")
-    if role.ocsp_enabled and not role.ocsp_servers_override:
-        raise InvalidArgument(
-            "ocsp_servers_override is missing: nodes contact only the OCSP servers in the role, never those"
-            " in a certificate",
-            field="ocsp_servers_override",
-        )
     if not bindings.is_authority(first) and not any(
         certificate.subject == first.issuer for certificate in (first, *others)
     ):
-        return ("the role lacks this certificate's CA, which verifies CRLs and OCSP responses: append the CA",)
-    return ()
+        warnings += ("the role lacks this certificate's CA, which verifies CRLs and OCSP responses: append the CA",)
+    return warnings
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    return Config(**{name: ctx.data[name] for name in _CONFIG})
+    return updated(before or Config, ctx.data)
 
 
-def _config_fields(config: Config) -> dict[str, Any]:
-    return {name: getattr(config, name) for name in _CONFIG}
+class _CertRoles(Roles[Role]):
+    async def build_record(
+        self, ctx: HandlerContext, view: StorageView, before: Role | None
+    ) -> RecordWithWarnings[Role]:
+        role, warnings = await super().build_record(ctx, view, before)
+        if role.ocsp_enabled and not role.ocsp_servers_override:  # with ocsp_fail_open, older releases would not check
+            (await view.feature_level()).require(FeatureLevel.V0_4, "ocsp_enabled without ocsp_servers_override")
+        return role, warnings
+
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
+        data = await super().to_response(ctx, view, record)
+        return data | {"display_name": record.display_name or self.named(ctx)} if ctx.like_vault else data
 
 
 _SETTINGS = Settings(
     Config,
-    _CONFIG,
+    parameters(Config),
     _config_from_request,
-    _config_fields,
+    response,
     help="Configure the settings that apply to all roles.",
     default=Config(),
-    stays=_config_fields,
+    merges=True,
 )
-_ROLES = Roles(
-    Role, ROLE, _check_role, path="certs", aliases={"token_ttl": "lease"}, gated=("ocsp_this_update_max_age",)
-)
+_ROLES = _CertRoles(Role, {}, _check_role, path="certs", aliases={"token_ttl": "lease"})

@@ -29,6 +29,9 @@ SKEW = timedelta(minutes=5)
 FRESH = timedelta(hours=1)
 """The validity of an OCSP response that has no nextUpdate, unless the role sets ocsp_this_update_max_age."""
 
+SERVERS_MAX = 4
+"""How many OCSP servers are asked about one certificate."""
+
 _WHO_LISTS = "the CRL server"
 _WHO_ANSWERS = "the OCSP server"
 
@@ -173,13 +176,15 @@ def check_ocsp(
     The first certificate must be reported as good. An intermediate CA must only not be reported as revoked, because the
     role's servers often do not serve its issuer.
 
+    servers: if empty, those that each certificate names, so the chain must already be verified.
     trusted: responders besides the CA. every_server: whether all servers must report the certificate as good.
     max_age_s: the maximum age of a response's thisUpdate, or 0 for no limit before its nextUpdate.
     """
     unreachable: set[str] = set()
     for certificate, issuer in pairwise(chain):
-        is_leaf, problem, good = certificate is chain[0], "no OCSP server is configured", 0
-        for server in [url for url in servers if url not in unreachable]:
+        is_leaf, problem, good = certificate is chain[0], "neither the role nor the certificate names an OCSP server", 0
+        urls = servers or _ocsp_servers_of(certificate)
+        for server in [url for url in urls if url not in unreachable]:
             try:
                 if not _is_good(certificate, issuer, server, trusted, now, max_age_s):
                     what = "the certificate" if is_leaf else "a CA certificate in the chain"
@@ -192,9 +197,20 @@ def check_ocsp(
             good += 1
             if not every_server:
                 break
-        if is_leaf and not fail_open and good < (len(servers) if every_server and servers else 1):
+        if is_leaf and not fail_open and good < (len(urls) if every_server and urls else 1):
             return problem
     return ""
+
+
+def _ocsp_servers_of(certificate: x509.Certificate) -> Sequence[str]:
+    try:
+        accesses = certificate.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
+    except x509.ExtensionNotFound:
+        return ()
+    places = [
+        item.access_location for item in accesses if item.access_method == x509.AuthorityInformationAccessOID.OCSP
+    ]
+    return [place.value for place in places if isinstance(place, x509.UniformResourceIdentifier)][:SERVERS_MAX]
 
 
 def _is_good(

@@ -1,4 +1,4 @@
-"""Verifies the bcrypt password hashes that a snapshot import brings from Vault. Holdfast never creates one."""
+"""Verifies the bcrypt password hashes of a snapshot import or of `password_hash`. Holdfast never creates one."""
 
 from __future__ import annotations
 

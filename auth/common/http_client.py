@@ -1,15 +1,17 @@
 """Requests to a server that an auth method's configuration names, limited in time and size.
 
-Redirects are not followed, and the node's outbound proxy applies. `ask` and `fetch` block: call them through
-`HandlerContext.compute`.
+Redirects are followed only on request, within one origin, and the node's outbound proxy applies. `fetch` blocks: call
+it through `HandlerContext.compute`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from collections.abc import Callable, Container, Sequence
 from typing import Any
+from urllib.parse import urljoin, urlsplit
 
 from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
@@ -78,12 +80,13 @@ def fetch_json(
     refusals: Container[int] = (),
     *,
     told: bool = False,
+    redirects: int = 0,
 ) -> dict[str, Any]:
     """Like `fetch`, but return a JSON object, which is empty where `fetch` returns None. `body` is JSON unless a header
     says otherwise.
     """
     sent = {"Accept": "application/json", **({"Content-Type": "application/json"} if body else {}), **dict(headers)}
-    response = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told)
+    response = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told, redirects=redirects)
     try:
         document = {} if response is None else json.loads(response)
     except (ValueError, RecursionError):
@@ -103,12 +106,14 @@ def fetch(
     *,
     told: bool = False,
     signed: bool = False,
+    redirects: int = 0,
 ) -> bytes | None:
     """GET a URL, or POST `body` to it, and return the response body.
 
     who: identifies the server in errors.
     refusals: error statuses for which None is returned, or the body if `told` is true.
     signed: the response is signed and the request has no secret, so plain HTTP is not insecure.
+    redirects: how many redirects to follow, if they keep the URL's scheme, host and port.
     Raises Unavailable, which quotes neither the request nor the response, or FailedPrecondition for a forbidden URL.
     """
     if not signed:
@@ -134,6 +139,12 @@ def fetch(
         raise Unavailable(f"{who} cannot be reached: {error}") from None
     if 200 <= response.status < 300:
         return response.body
+    if redirects and response.status in (301, 302, 303, 307, 308):
+        with contextlib.suppress(ValueError):  # a malformed location
+            if urlsplit(target := urljoin(url, response.headers.get("Location", "")))[:2] == urlsplit(url)[:2]:
+                return fetch(
+                    who, target, ca_pem, body, headers, refusals, told=told, signed=signed, redirects=redirects - 1
+                )
     if response.status in refusals:
         return response.body if told else None
     raise Unavailable(f"{who} returned HTTP status {response.status}")

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Annotated, Any
 
 import jwt
 import msgspec
 
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole, reject_templates
+from holdfast.auth.common.roles import AnyRole, never_matches, template_risks
+from holdfast.common import insecure
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Object, Text, Texts
+from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import matches
-from holdfast.proto.errors import InvalidArgument
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
 """The supported JWT signature algorithms, all of which are asymmetric."""
@@ -27,31 +29,85 @@ LEEWAY_S, SKEW_S = 150, 60
 """The default validity of a JWT without exp or nbf, and the default clock skew, in seconds."""
 
 
+class _Leeway(Duration):
+    """A duration that may be negative, which turns the leeway off."""
+
+    def read(self, value: Any, name: str) -> Any:
+        if isinstance(value, int | str) and str(value).startswith("-"):
+            return -super().read(str(value)[1:], name)
+        return super().read(value, name)
+
+
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A JWT role. `auth.jwt.engine.ROLE` describes the fields. Bound claims are JSON scalars or lists of them.
+    """A JWT role. Bound claims are JSON scalars or lists of them.
 
     is_untyped: role_type has never been set explicitly, so the role accepts JWT logins and, if it has
         allowed_redirect_uris, OIDC logins. Releases before 0.3.0 ignore this field and accept only JWT logins for the
         role.
     """
 
-    role_type: str = "jwt"
+    role_type: Annotated[
+        str,
+        Text(
+            "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider). Without it, a"
+            " role accepts JWTs, and also OIDC logins if it has allowed_redirect_uris.",
+            choices=("jwt", "oidc"),
+        ),
+    ] = "jwt"
     is_untyped: bool = False
-    callback_mode: str = "client"
-    allowed_redirect_uris: tuple[str, ...] = ()
-    oidc_scopes: tuple[str, ...] = ()
-    user_claim: str = ""
-    bound_audiences: tuple[str, ...] = ()
-    bound_subject: str = ""
-    bound_claims: dict[str, Any] = msgspec.field(default_factory=dict)
-    bound_claims_type: str = "string"
-    groups_claim: str = ""
-    claim_mappings: dict[str, str] = msgspec.field(default_factory=dict)
-    clock_skew_leeway: int = 0
-    expiration_leeway: int = 0
-    not_before_leeway: int = 0
-    max_age: int = 0
-    user_claim_json_pointer: bool = False
+    callback_mode: Annotated[
+        str,
+        Text(
+            "OIDC flow: client (the browser is redirected to the client) or device (the user enters a code on"
+            " another device).",
+            choices=("client", "device"),
+        ),
+    ] = "client"
+    allowed_redirect_uris: Annotated[tuple[str, ...], Texts("Allowed values of redirect_uri in OIDC logins.")] = ()
+    oidc_scopes: Annotated[tuple[str, ...], Texts("OIDC scopes to request in addition to openid.")] = ()
+    user_claim: Annotated[str, Text("Claim that identifies the user and becomes the entity alias.")] = ""
+    bound_audiences: Annotated[
+        tuple[str, ...], Texts("Accepted audiences. The aud claim must contain at least one of them.")
+    ] = ()
+    bound_subject: Annotated[str, Text("Required value of the sub claim.")] = ""
+    bound_claims: Annotated[
+        dict[str, Any],
+        Object("Required claims: a map from claim name or JSON pointer to the accepted values.", count_max=64),
+    ] = msgspec.field(default_factory=dict)
+    bound_claims_type: Annotated[
+        str,
+        Text(
+            "How bound_claims values are matched: string (exactly) or glob (* matches any characters).",
+            choices=("string", "glob"),
+        ),
+    ] = "string"
+    groups_claim: Annotated[str, Text("Claim that lists the user's groups, which become group aliases.")] = ""
+    claim_mappings: Annotated[
+        dict[str, str],
+        Object(
+            "Claims to copy into token metadata: a map from claim name or JSON pointer to metadata key.",
+            values=Text("Metadata key that receives the claim's value."),
+        ),
+    ] = msgspec.field(default_factory=dict)
+    clock_skew_leeway: Annotated[int, _Leeway("Allowed clock skew. 0 means 60 seconds, and -1 none.")] = 0
+    expiration_leeway: Annotated[
+        int, _Leeway("Validity of a JWT that has no exp claim. 0 means 150 seconds, and -1 none.")
+    ] = 0
+    not_before_leeway: Annotated[
+        int,
+        _Leeway(
+            "How long before its expiration a JWT without nbf and iat becomes valid. 0 means 150 seconds, and -1 none."
+        ),
+    ] = 0
+    max_age: Annotated[
+        int,
+        Duration("For OIDC logins: the maximum time since the user last authenticated at the provider."),
+        Stored(level=FeatureLevel.V0_3),
+    ] = 0
+    user_claim_json_pointer: Annotated[
+        bool, Boolean(no_effect("a user_claim that begins with / is always a JSON pointer"))
+    ] = False
+    verbose_oidc_logging: Annotated[bool, Boolean(no_effect("tokens and claims are never logged"))] = False
 
     @property
     def accepts_oidc(self) -> bool:
@@ -132,9 +188,9 @@ def _check_times(role: Role, claims: Mapping[str, Any], now: float) -> None:
     expires, begins, issued = (_number(claims.get(name)) for name in ("exp", "nbf", "iat"))
     if not (expires or begins or issued):
         raise LoginRejected("the JWT has none of the claims exp, nbf and iat")
-    skew = role.clock_skew_leeway or SKEW_S
-    expires = expires or max(begins, issued) + (role.expiration_leeway or LEEWAY_S)
-    begins = begins or issued or expires - (role.not_before_leeway or LEEWAY_S)
+    skew = max(role.clock_skew_leeway or SKEW_S, 0)
+    expires = expires or max(begins, issued) + max(role.expiration_leeway or LEEWAY_S, 0)
+    begins = begins or issued or expires - max(role.not_before_leeway or LEEWAY_S, 0)
     if now > expires + skew:
         raise LoginRejected("the JWT has expired")
     if now < begins - skew or now < issued - skew:
@@ -198,12 +254,13 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
 
 
 def check_patterns(role: Role) -> list[str]:
-    """Raise InvalidArgument for a bound claim that can never match.
+    """Return a warning for each role parameter that can never match, or whose "*" is matched literally.
 
-    Return a warning for each role parameter that contains a "*" which is matched literally, not as a wildcard.
+    Raises InvalidArgument for the former if the node forbids insecure settings.
     """
+    risks = []
     if not all(map(_claim_strings, role.bound_claims.values())):
-        raise InvalidArgument("a claim in bound_claims has no value, so it can never match", field="bound_claims")
+        risks.append(never_matches("bound_claims", "it has no value", "list the accepted values"))
     patterns = {
         "bound_subject": [role.bound_subject],
         "bound_audiences": role.bound_audiences,
@@ -211,10 +268,10 @@ def check_patterns(role: Role) -> list[str]:
         "allowed_redirect_uris": role.allowed_redirect_uris,
     }
     for name, values in patterns.items():
-        reject_templates(name, values)
+        risks += template_risks(name, values)
     if role.bound_claims_type == "glob":
         del patterns["bound_claims"]
-    return [
+    return list(insecure.accept(risks)) + [
         f'"*" in {name} matches only itself: it is a wildcard only in bound_claims with bound_claims_type=glob'
         for name, values in patterns.items()
         if any("*" in value for value in values)

@@ -11,7 +11,7 @@ from base64 import urlsafe_b64decode
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import Any
+from typing import Annotated, Any
 
 import jwt
 import msgspec
@@ -23,35 +23,72 @@ from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common.http_client import RETRY_S, ThrottledCall, check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.insecure import url_risks
-from holdfast.core.plugin import HandlerContext, Redacted, StorageView
+from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView, Text, Texts
+from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 FRESH_S = 3600
 """How long fetched keys are used before they are refetched, in seconds."""
 
+PEM_BYTES_MAX = 64 * 1024
+
+_REDIRECTS_MAX = 3
 _WHO = "the JWT issuer"
 _WELL_KNOWN = "/.well-known/openid-configuration"
 
 
 class Config(Redacted, frozen=True, kw_only=True):
-    """The key source: exactly one of jwks_url, discovery_url and public_keys (PEM).
-
-    ca_pem: the CAs for fetching keys. client_id, client_secret: the OIDC client credentials.
-    state_key: encrypts the OIDC `state` parameter.
-    """
+    """The key source (one of jwks_url, discovery_url, public_keys and jwks_pairs) and the OIDC client."""
 
     format: int = 1
-    jwks_url: str = ""
-    discovery_url: str = ""
+    jwks_url: Annotated[str, Text("URL of the issuer's JWKS (RFC 7517). Set exactly one key source.")] = ""
+    discovery_url: Annotated[
+        str,
+        Text("Issuer URL for OIDC discovery, without /.well-known/openid-configuration. Set exactly one key source."),
+        Stored(parameter="oidc_discovery_url"),
+    ] = ""
+    public_keys: Annotated[
+        tuple[str, ...],
+        Texts("PEM-encoded public keys that verify JWTs. Set exactly one key source."),
+        Stored(parameter="jwt_validation_pubkeys"),
+    ] = ()
+    jwks_pairs: tuple[tuple[str, str], ...] = ()
+    """The URLs of several key sets, each with its CAs."""
     ca_pem: str = ""
-    public_keys: tuple[str, ...] = ()
-    bound_issuer: str = ""
-    algorithms: tuple[str, ...] = ()
-    default_role: str = ""
-    client_id: str = ""
-    client_secret: str = ""
+    """The CAs for jwks_url or discovery_url."""
+    unused_ca_pem: str = ""
+    """The CAs that were written for the other of the two."""
+    bound_issuer: Annotated[str, Text("Required value of the iss claim.")] = ""
+    algorithms: Annotated[
+        tuple[str, ...],
+        Texts("Allowed signing algorithms.", choices=claims.ALGORITHMS),
+        Stored(parameter="jwt_supported_algs"),
+    ] = ()
+    default_role: Annotated[str, Text("Role to use if a login names none.")] = ""
+    client_id: Annotated[str, Text("OAuth client ID for OIDC logins."), Stored(parameter="oidc_client_id")] = ""
+    client_secret: Annotated[
+        str, Text("OAuth client secret for OIDC logins.", secret=True), Stored(parameter="oidc_client_secret")
+    ] = ""
+    oidc_response_mode: Annotated[
+        str, Text("How the provider returns the result of a browser login.", choices=("query", "form_post"))
+    ] = ""
+    oidc_response_types: Annotated[
+        tuple[str, ...],
+        Texts(
+            "What the provider returns: code (the default), or id_token with form_post.", choices=("code", "id_token")
+        ),
+    ] = ()
+    provider_config: Annotated[
+        str, JsonText("Options for fetching groups from a provider: azure, gsuite, ibmisam or secureauth.", secret=True)
+    ] = ""
+    namespace_in_state: Annotated[bool, Boolean(no_effect("the callback's path or header names the namespace"))] = True
+    unsupported_critical_cert_extensions: Annotated[
+        tuple[str, ...], Texts(no_effect("a certificate with an unknown critical extension is rejected"))
+    ] = ()
     state_key: bytes = b""
+    """Encrypts the OIDC `state` parameter."""
 
 
 class Fetched(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,7 +124,7 @@ def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
     """Fetch the JWKS as JSON. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
     if discovery_url:
         jwks_url = check_discovered_url(str(provider(discovery_url, ca_pem).get("jwks_uri", "")), discovery_url)
-    keys = fetch_json(_WHO, jwks_url, ca_pem)
+    keys = fetch_json(_WHO, jwks_url, ca_pem, redirects=_REDIRECTS_MAX)
     try:
         parse(json.dumps(keys))
     except ValueError:
@@ -97,7 +134,7 @@ def fetch_jwks(jwks_url: str, discovery_url: str, ca_pem: str) -> str:
 
 def provider(discovery_url: str, ca_pem: str) -> dict[str, Any]:
     """Fetch the OIDC discovery document. Blocks. Raises Unavailable, or InvalidArgument for an unusable document."""
-    document = fetch_json(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem)
+    document = fetch_json(_WHO, f"{discovery_url.rstrip('/')}{_WELL_KNOWN}", ca_pem, redirects=_REDIRECTS_MAX)
     if str(document.get("issuer", "")).rstrip("/") != discovery_url.rstrip("/"):
         raise InvalidArgument(
             "the issuer in the discovery document does not match oidc_discovery_url", field="oidc_discovery_url"
@@ -113,7 +150,7 @@ def parse(keys: str) -> Sequence[jwt.PyJWK]:
         jwks = [] if is_empty else jwt.PyJWKSet.from_json(keys).keys
     except (jwt.PyJWTError, UnsupportedAlgorithm, TypeError, AttributeError) as error:
         raise ValueError("no keys") from error
-    return [key for key in jwks if key.key_type != "oct" and key.public_key_use in (None, "sig")]
+    return [key for key in jwks if key.key_type != "oct" and key.public_key_use != "enc"]
 
 
 @lru_cache(maxsize=64)
@@ -156,6 +193,8 @@ async def keys_for(
     """
     if config.public_keys:
         return [read_public_key(pem) for pem in config.public_keys]
+    if config.jwks_pairs:
+        return await _keys_of_pairs(ctx, view, config, key_id)
     known, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
     chosen = _chosen(known, key_id)
     age_s = FRESH_S if known is None else now - known.at
@@ -174,6 +213,19 @@ async def keys_for(
         view.put(kept, msgspec.msgpack.encode(known))
         chosen = _chosen(known, key_id)
     return chosen
+
+
+async def _keys_of_pairs(ctx: HandlerContext, view: StorageView, config: Config, key_id: str) -> Sequence[Any]:
+    """Return the candidate keys of all key sets. One that is unavailable fails only the logins that may need it."""
+    keys, failure = list[Any](), None
+    for index, (url, ca_pem) in enumerate(config.jwks_pairs):
+        try:
+            keys += await keys_for(ctx, view, Config(jwks_url=url, ca_pem=ca_pem), key_id, f"keys-{index}")
+        except Unavailable as error:
+            failure = error
+    if failure and not keys:
+        raise failure
+    return keys
 
 
 def _chosen(known: Fetched | None, key_id: str) -> Sequence[Any]:

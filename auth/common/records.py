@@ -8,15 +8,8 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin import (
-    Field,
-    HandlerContext,
-    Operation,
-    OperationSpec,
-    PathSpec,
-    Response,
-    StorageView,
-)
+from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.declared import require_levels
 from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -145,6 +138,7 @@ class Records(ABC, Generic[T]):
         if before is None and self._count_max and await view.is_full(self.folder, self._count_max):
             raise FailedPrecondition(f"the limit of {self._count_max} {self._many} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
+        await require_levels(view, record)
         self.put(view, name, record)
         return Response(warnings=tuple(warnings))
 

@@ -26,7 +26,9 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
+from holdfast.core.plugin.declared import defaults, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings, stored_records
+from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.records import decoded
@@ -35,10 +37,14 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 _OLDER = {f"token_{name}": name for name in ("policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs")}
 """Deprecated parameter names, which most Vault guides still use."""
 
+_NORMALIZED_POLICIES = Policies(TOKEN_FIELDS["token_policies"].help, default=None)
+"""Vault sorts and lowercases the policies only if they are written under the deprecated name."""
+
 
 def deprecated_fields(aliases: Mapping[str, str]) -> dict[str, Field]:
     """Declare the deprecated names of token parameters. aliases: as in `TokenParams.changed`."""
-    return {alias: dataclasses.replace(TOKEN_FIELDS[name], deprecated=name) for name, alias in aliases.items()}
+    fields = {**TOKEN_FIELDS, "token_policies": _NORMALIZED_POLICIES}
+    return {alias: dataclasses.replace(fields[name], deprecated=name) for name, alias in aliases.items()}
 
 
 _TOKEN_MEMBERS: Mapping[str, Field] = {**TOKEN_FIELDS, **deprecated_fields(_OLDER)}
@@ -46,10 +52,22 @@ _TOKEN_MEMBERS: Mapping[str, Field] = {**TOKEN_FIELDS, **deprecated_fields(_OLDE
 T = TypeVar("T", bound="AnyRole")
 
 
-def reject_templates(name: str, patterns: Sequence[str]) -> None:
-    """Raise InvalidArgument if a role parameter contains an identity template, which could never match."""
+def never_matches(name: str, reason: str, remedy: str) -> insecure.Risk:
+    """Return the risk of a role parameter that no login can match. Vault accepts it, so a write only warns."""
+    return insecure.Risk(name, f"an entry of {name} can never match, because {reason}", remedy)
+
+
+def template_risks(name: str, patterns: Sequence[str]) -> list[insecure.Risk]:
+    """Return a risk if a role parameter contains an identity template."""
     if any(re.search(r"\{\{\s*identity\.", pattern) for pattern in patterns):
-        raise InvalidArgument(f"{name} cannot contain an identity template: a login has no entity yet", field=name)
+        return [never_matches(name, "a login has no entity yet", "remove the identity template")]
+    return []
+
+
+def reject_templates(name: str, patterns: Sequence[str]) -> None:
+    """Raise InvalidArgument if a role parameter contains an identity template."""
+    for risk in template_risks(name, patterns):
+        raise InvalidArgument(str(risk), field=name)
 
 
 class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,13 +84,15 @@ class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
 class Roles(Records[T]):
     """The roles of one auth method.
 
-    kind: the role's Struct. members: its parameters, besides the token parameters.
+    kind: the role's Struct. members: its parameters, besides the token parameters and those that `kind` declares
+        (`core/plugin/declared.py`).
     check: raises InvalidArgument for an invalid role, and returns warnings.
     path: the API path. plural: a second list path, which Vault's clients use.
     finish: completes a role before it is stored, and may contact external services.
     aliases: maps a token parameter to an additional deprecated name that this auth method accepts for it. That name is
         used only if the request has neither the parameter nor its usual deprecated name.
     gated: parameters that releases before 0.3.0 would not enforce. Setting one requires that feature level.
+    resets: parameters that a write in Vault mode sets to their defaults if it omits them.
     """
 
     def __init__(
@@ -86,12 +106,13 @@ class Roles(Records[T]):
         finish: Callable[[HandlerContext, StorageView, T], Awaitable[T]] | None = None,
         aliases: Mapping[str, str] | None = None,
         gated: Sequence[str] = (),
+        resets: Sequence[str] = (),
     ) -> None:
-        self._aliases, self._gated = aliases or {}, gated
+        self._aliases, self._gated, self._resets = aliases or {}, gated, resets
         super().__init__(
             kind,
             "roles",
-            {**members, **_TOKEN_MEMBERS, **deprecated_fields(self._aliases)},
+            {**parameters(kind), **members, **_TOKEN_MEMBERS, **deprecated_fields(self._aliases)},
             at=path,
             lists=[name for name in (path, plural) if name],
             one="role",
@@ -110,12 +131,12 @@ class Roles(Records[T]):
 
         async def import_role(ctx: HandlerContext, view: StorageView) -> Response:
             values = {name: ctx.data[name] for name in (*self._own, *generated) if ctx.data[name] is not None}
-            role = self.kind(**values, params=TokenParams().changed(ctx.data))
+            role = updated(self.kind, ctx.data, **values, params=TokenParams().changed(ctx.data, aliases=_OLDER))
             warnings = (*self._check(role), *insecure.accept(role.risks()))
             self.put(view, self.named(ctx), role)
             return Response(warnings=warnings)
 
-        members = {**self._own, **generated, **TOKEN_FIELDS}
+        members = {**parameters(self.kind), **self._own, **generated, **_TOKEN_MEMBERS}
         operation = OperationSpec(import_role, "Import a role with its ID.", members, imports=True)
         return PathSpec(
             "import/role/{role}", {Operation.UPDATE: operation}, operation.help, captures=self.captures, caseless=True
@@ -135,18 +156,18 @@ class Roles(Records[T]):
         return role
 
     async def build_record(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
-        role, updates = (
-            before or self.kind(),
-            {name: ctx.data[name] for name in self._own if ctx.data[name] is not None},
-        )
+        updates = {name: ctx.data[name] for name in self._own if ctx.data[name] is not None}
         for name in self._gated:
             if updates.get(name):
                 (await view.feature_level()).require(FeatureLevel.V0_3, name)
         data = {**ctx.data}
+        if ctx.like_vault:
+            data |= {name: defaults(self.kind)[name] for name in self._resets if data[name] is None}
         for name, alias in self._aliases.items():
             if data[_OLDER[name]] is None:
                 data[_OLDER[name]] = data[alias]
-        role = msgspec.structs.replace(role, **updates, params=role.params.changed(data, aliases=_OLDER))
+        params = (TokenParams() if before is None else before.params).changed(data, aliases=_OLDER)
+        role = updated(before or self.kind, data, **updates, params=params)
         warnings = [*self._check(role), *insecure.accept(role.risks())]
         return role if self._finish is None else await self._finish(ctx, view, role), warnings
 
@@ -155,7 +176,7 @@ class Roles(Records[T]):
         if hasattr(record, "role_id"):  # used as the entity alias
             own["role_id"] = record.role_id
         presented = {name: list(value) if isinstance(value, tuple) else value for name, value in own.items()}
-        return {**presented, **record.params.to_response()}
+        return {**response(record), **presented, **record.params.to_response()}
 
     async def diagnose(self, view: StorageView) -> AsyncIterator[Finding]:
         """Report stored roles that would fail validation, or cause a warning, if they were written now."""

@@ -9,6 +9,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.declared import require_levels
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.records import decoded, find
@@ -24,8 +25,9 @@ class Settings(Generic[T]):
     make: builds the record from a request and the existing record; raises InvalidArgument.
     show: returns the response fields, without secrets. path: the API and storage path.
     default: used until a record is written. deletes: whether the path supports delete, as in Vault.
+    vault_default: returns what a read in Vault mode shows until a record is written (None for 404), if not `default`.
     stays: returns the values that omitted parameters keep. If None, a write replaces the whole record, as some of
-        Vault's do.
+        Vault's do, unless `merges` says that `make` keeps them (`declared.updated`).
     risks: returns a record's insecure settings (`common/insecure.py`).
     cached: whether `load` caches the record. Its callers then share one object, which they must not modify.
     missing: returns what a record still lacks for logins, or "". A write then warns, and logins fail.
@@ -47,7 +49,11 @@ class Settings(Generic[T]):
         risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
         missing: Callable[[T], str] = lambda _: "",
         cached: bool = False,
+        merges: bool = False,
+        vault_default: Callable[[], T | None] | None = None,
     ) -> None:
+        self._vault_default = vault_default
+        self._merges = merges
         self._cached = cached
         self._missing = missing
         self._risks = risks
@@ -65,7 +71,7 @@ class Settings(Generic[T]):
     def spec(self) -> PathSpec:
         """Return the configuration's path."""
         help_, members = "Replace the auth method's configuration.", self._members
-        if self._stays is not None:
+        if self._stays is not None or self._merges:
             help_, members = (
                 "Create or update the configuration. Omitted parameters keep their values.",
                 changes(members),
@@ -106,8 +112,10 @@ class Settings(Generic[T]):
         )
         return [*incomplete, *risk_findings(self._path, self._risks(settings))]
 
-    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002  (the contract's form)
+    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         settings = await self.find(view)
+        if ctx.like_vault and self._vault_default and await view.get(self._path) is None:
+            settings = self._vault_default()
         if settings is None:
             raise NotFound("the auth method is not configured")
         return Response(data=self._show(settings))
@@ -116,7 +124,10 @@ class Settings(Generic[T]):
         before = await self.find(view)
         if self._stays is not None:
             ctx = completed(ctx, self._members, None if before is None else self._stays(before))
-        return Response(warnings=self.store(view, await self._make(ctx, view, before)))
+        settings = await self._make(ctx, view, before)
+        if isinstance(settings, msgspec.Struct):
+            await require_levels(view, settings)
+        return Response(warnings=self.store(view, settings))
 
     def store(self, view: StorageView, settings: T) -> tuple[str, ...]:
         """Store a configuration and return the warnings about it. Raises an error if it is forbidden as insecure."""

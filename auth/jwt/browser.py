@@ -1,4 +1,4 @@
-"""Browser logins: the OIDC authorization code flow with PKCE.
+"""Browser logins: the OIDC authorization code flow with PKCE, or the implicit flow.
 
 A pending login is carried in the `state` parameter, encrypted with a key of the mount. Abandoned logins therefore leave
 nothing in storage, and any node can start or complete a login. The core records completed logins (`Login.single_use`).
@@ -21,7 +21,7 @@ from holdfast.auth.common.http_client import LOOPBACK, fetch_json, split
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.core.plugin import MALFORMED, Field, HandlerContext, StorageView, Text
+from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Redacted, StorageView, Text
 from holdfast.proto.errors import InvalidArgument
 
 VALID_S = 300
@@ -40,7 +40,8 @@ BEGIN: Mapping[str, Field] = {
 }
 RETURN: Mapping[str, Field] = {
     "state": Text("The state parameter from the provider's redirect.", required=True, bytes_max=8192),
-    "code": Text("Authorization code from the provider's redirect.", required=True, bytes_max=8192, secret=True),
+    "code": Text("Authorization code from the provider's redirect.", bytes_max=8192, secret=True),
+    "id_token": Text("ID token from the provider's form post.", bytes_max=key_source.PEM_BYTES_MAX, secret=True),
     "client_nonce": Text("The client_nonce that was sent to oidc/auth_url."),
 }
 
@@ -62,6 +63,19 @@ class State(AnyState, frozen=True):
     redirect_uri: str
     nonce: str
     verifier: str
+    is_form_post: bool = False
+
+    @property
+    def provider_redirect_uri(self) -> str:
+        """Where the provider sends the browser. The web UI cannot receive a form post, so the API does."""
+        return self.redirect_uri.replace("/ui/vault/", "/v1/", 1) if self.is_form_post else self.redirect_uri
+
+
+class Tokens(Redacted, frozen=True):
+    """The tokens that a provider issued for a login."""
+
+    id_token: str
+    access_token: str = ""
 
 
 async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: str, role: Role | None) -> str:
@@ -81,20 +95,26 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         redirect_uri=wanted,
         nonce=ctx.random_bytes(16).hex(),
         verifier=ctx.random_bytes(32).hex(),
+        is_form_post=config.oidc_response_mode == "form_post",
     )
     challenge = base64.urlsafe_b64encode(hashlib.sha256(state.verifier.encode()).digest()).rstrip(b"=")
     parameters = {
-        "response_type": "code",
+        "response_type": "id_token" if is_implicit(config) else "code",
+        **({"response_mode": "form_post"} if state.is_form_post else {}),
         "client_id": config.client_id,
-        "redirect_uri": wanted,
+        "redirect_uri": state.provider_redirect_uri,
         "nonce": state.nonce,
         **role_parameters(role),
         "state": sealed(ctx, config, state),
-        "code_challenge": challenge.decode(),
-        "code_challenge_method": "S256",
+        **({} if is_implicit(config) else {"code_challenge": challenge.decode(), "code_challenge_method": "S256"}),
     }
     url = key_source.check_discovered_url(str(discovery.get("authorization_endpoint", "")), config.discovery_url)
     return f"{url}{'&' if split(url, 'oidc_discovery_url').query else '?'}{urlencode(parameters)}"
+
+
+def is_implicit(config: Config) -> bool:
+    """Return whether the provider posts the ID token itself instead of an authorization code."""
+    return config.oidc_response_types == ("id_token",)
 
 
 def allows_redirect(role: Role, uri: str) -> bool:
@@ -116,7 +136,15 @@ def sealed(ctx: HandlerContext, config: Config, state: Any) -> str:
 
 
 def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
-    """Decrypt and validate the request's `state` parameter. Raises LoginRejected."""
+    """Return the pending login of the request's `state`, if this client started it. Raises LoginRejected."""
+    state = decrypt_state(ctx, config, kind)
+    if state.client_nonce != ctx.data["client_nonce"]:
+        raise LoginRejected("client_nonce does not match")
+    return state
+
+
+def decrypt_state(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
+    """Return the pending login of the request's `state`, whoever sent it. Raises LoginRejected."""
     try:
         ciphertext = base64.urlsafe_b64decode(ctx.data["state"])
         plain = AESGCM(config.state_key).decrypt(ciphertext[:12], ciphertext[12:], kind.__module__.encode())
@@ -125,26 +153,28 @@ def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
         raise LoginRejected("state was not issued by this auth method") from None
     if state.expires < ctx.now.timestamp():
         raise LoginRejected("the login took too long: state has expired")
-    if state.client_nonce != ctx.data["client_nonce"]:
-        raise LoginRejected("client_nonce does not match")
     return state
 
 
-async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, state: State) -> str:
+async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, state: State) -> Tokens:
     """Exchange the authorization code for an ID token. Raises LoginRejected or Unavailable."""
     body = {
         "grant_type": "authorization_code",
         "code": ctx.data["code"],
-        "redirect_uri": state.redirect_uri,
+        "redirect_uri": state.provider_redirect_uri,
         "code_verifier": state.verifier,
         "client_id": config.client_id,
     }
     url = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
     key_source.check_discovered_url(url, config.discovery_url)
-    id_token = (await ctx.compute(post_form, url, config, tuple(body.items()))).get("id_token")
-    if not isinstance(id_token, str):
-        raise LoginRejected("the provider returned no ID token for the authorization code")
-    return id_token
+    return tokens_in(await ctx.compute(post_form, url, config, tuple(body.items())), "the authorization code")
+
+
+def tokens_in(response: Mapping[str, Any], grant: str) -> Tokens:
+    """Return the tokens in the provider's response to a grant. Raises LoginRejected."""
+    if not isinstance(response.get("id_token"), str):
+        raise LoginRejected(f"the provider returned no ID token for {grant}")
+    return Tokens(response["id_token"], str(response.get("access_token") or ""))
 
 
 def post_form(url: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:

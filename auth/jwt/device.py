@@ -11,7 +11,6 @@ from typing import Any
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
-from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.jwt import browser
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Text
 from holdfast.proto.errors import FailedPrecondition, Unavailable
@@ -53,8 +52,8 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     return {"auth_url": url, "user_code": presented[1], "poll_interval": str(every_s), "state": sealed}
 
 
-async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[State, str]:
-    """Poll the provider and return the pending login and the ID token.
+async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config) -> tuple[State, browser.Tokens]:
+    """Poll the provider and return the pending login and the tokens.
 
     Raises FailedPrecondition while authorization is pending, LoginRejected or Unavailable.
     """
@@ -65,9 +64,7 @@ async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config)
     problem = response.get("error")
     if problem in ("authorization_pending", "slow_down"):
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
-    if not isinstance(response.get("id_token"), str):
-        raise LoginRejected("the provider denied the login, or the device code has expired")
-    return state, response["id_token"]
+    return state, browser.tokens_in(response, "the device code: it denied the login, or the code has expired")
 
 
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:

@@ -1,7 +1,8 @@
 """The configuration, roles and logins of the `jwt` and `oidc` auth methods (RFC 7519). The API is Vault's.
 
 config         the key source (`key_source.Config`)
-keys           the fetched JWKS (`key_source.Fetched`)
+keys           the fetched JWKS (`key_source.Fetched`); keys-<index> for each of jwks_pairs
+posted/        see `posted.py`
 roles/<name>   a role (`claims.Role`)
 
 A rejected client gets a generic error. `explain/<role>` gives the reason to callers whose policies allow it.
@@ -12,42 +13,44 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
+from urllib.parse import urlencode
 
 import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import check_http_url, trust_of
-from holdfast.auth.common.jwt_claims import ALGORITHMS, Role
-from holdfast.auth.common.jwt_keys import Config
+from holdfast.auth.common.jwt_claims import Role
+from holdfast.auth.common.jwt_keys import PEM_BYTES_MAX, Config
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
-from holdfast.auth.jwt import browser, device
+from holdfast.auth.jwt import browser, device, posted, providers
 from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
-    Boolean,
-    Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Login,
-    Object,
+    LoginRefused,
     Operation,
     OperationSpec,
     PathSpec,
+    RawBody,
     Response,
     SingleUse,
     StorageView,
     Text,
-    Texts,
 )
+from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.fields import missing
+from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.records import save
 from holdfast.proto.errors import InvalidArgument
 
 _REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not match the role"
-
-_PEM_BYTES_MAX = 64 * 1024
 
 _OIDC_LOGIN = "oidc_login"
 """Marks a token as issued by an interactive login at the OIDC provider, not by a login with a JWT."""
@@ -58,73 +61,29 @@ _SAID = ":said"
 _CASE_INSENSITIVE_CLAIMS = ("email", "mail", "preferred_username", "unique_name", "upn", "username")
 """User claims that providers compare case-insensitively. Others, such as sub, are opaque and case-sensitive."""
 
+_CA = Text(
+    "PEM-encoded CA certificates that verify the issuer's HTTPS server. Defaults to the system's CAs.",
+    bytes_max=PEM_BYTES_MAX,
+)
 CONFIG: Mapping[str, Field] = {
-    "jwks_url": Text("URL of the issuer's JWKS (RFC 7517). Set exactly one key source."),
-    "jwks_ca_pem": Text(
-        "PEM-encoded CA certificates that verify the issuer's HTTPS server. Defaults to the system's CAs.",
-        bytes_max=_PEM_BYTES_MAX,
-    ),
-    "oidc_discovery_url": Text(
-        "Issuer URL for OIDC discovery, without /.well-known/openid-configuration. Set exactly one key source."
-    ),
-    "oidc_discovery_ca_pem": Text(
-        "PEM-encoded CA certificates that verify the issuer's HTTPS server. Defaults to the system's CAs.",
-        bytes_max=_PEM_BYTES_MAX,
-    ),
-    "jwt_validation_pubkeys": Texts("PEM-encoded public keys that verify JWTs. Set exactly one key source."),
-    "bound_issuer": Text("Required value of the iss claim."),
-    "jwt_supported_algs": Texts("Allowed signing algorithms.", choices=ALGORITHMS),
-    "default_role": Text("Role to use if a login names none."),
-    "oidc_client_id": Text("OAuth client ID for OIDC logins."),
-    "oidc_client_secret": Text("OAuth client secret for OIDC logins.", secret=True),
-    "namespace_in_state": Boolean("Accepted for compatibility with Vault and ignored: it is always true."),
-}
-ROLE: Mapping[str, Field] = {
-    "role_type": Text(
-        "Type of login: jwt (the client presents a JWT) or oidc (the user logs in at the provider). Without it, a"
-        " role accepts JWTs, and also OIDC logins if it has allowed_redirect_uris.",
-        choices=("jwt", "oidc"),
-        default=None,
-    ),
-    "callback_mode": Text(
-        "OIDC flow: client (the browser is redirected to the client) or device (the user enters a code on"
-        " another device).",
-        choices=("client", "device"),
-        default=None,
-    ),
-    "allowed_redirect_uris": Texts("Allowed values of redirect_uri in OIDC logins.", default=None),
-    "oidc_scopes": Texts("OIDC scopes to request in addition to openid.", default=None),
-    "user_claim": Text("Claim that identifies the user and becomes the entity alias.", default=None),
-    "user_claim_json_pointer": Boolean(
-        "Accepted for compatibility with Vault: a user_claim that begins with / is always a JSON pointer."
-    ),
-    "max_age": Duration("For OIDC logins: the maximum time since the user last authenticated at the provider."),
-    "bound_audiences": Texts("Accepted audiences. The aud claim must contain at least one of them.", default=None),
-    "bound_subject": Text("Required value of the sub claim.", default=None),
-    "bound_claims": Object(
-        "Required claims: a map from claim name or JSON pointer to the accepted values.", count_max=64
-    ),
-    "bound_claims_type": Text(
-        "How bound_claims values are matched: string (exactly) or glob (* matches any characters).",
-        choices=("string", "glob"),
-        default=None,
-    ),
-    "groups_claim": Text("Claim that lists the user's groups, which become group aliases.", default=None),
-    "claim_mappings": Object(
-        "Claims to copy into token metadata: a map from claim name or JSON pointer to metadata key.",
-        values=Text("Metadata key that receives the claim's value."),
-    ),
-    "clock_skew_leeway": Duration("Allowed clock skew. 0 means 60 seconds."),
-    "expiration_leeway": Duration("Validity of a JWT that has no exp claim. 0 means 150 seconds."),
-    "not_before_leeway": Duration(
-        "How long before its expiration a JWT without nbf and iat becomes valid. 0 means 150 seconds."
+    **parameters(Config, replaces=True),
+    "namespace_in_state": parameters(Config)["namespace_in_state"],  # the only one that an update keeps, as in Vault
+    "jwks_ca_pem": _CA,
+    "oidc_discovery_ca_pem": _CA,
+    "jwks_pairs": Objects(
+        "Several key sets, each an object with jwks_url and jwks_ca_pem. Set exactly one key source.",
+        members={"jwks_url": Text("URL of a JWKS.", required=True), "jwks_ca_pem": _CA},
+        count_max=32,
     ),
 }
-_LOGIN: Mapping[str, Field] = {
-    "role": Text("Name of the role to log in with. Defaults to default_role."),
-    "jwt": Text("Signed JWT.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
+ROLE: Mapping[str, Field] = parameters(Role)
+_EXPLAIN: Mapping[str, Field] = {
+    "jwt": Text("Signed JWT.", bytes_max=PEM_BYTES_MAX, required=True, secret=True),
+    "distributed_claim_access_token": Text(
+        "Access token with which the azure provider fetches the groups.", bytes_max=PEM_BYTES_MAX, secret=True
+    ),
 }
-_EXPLAIN = {"jwt": _LOGIN["jwt"]}
+_LOGIN = {"role": Text("Name of the role to log in with. Defaults to default_role."), **_EXPLAIN}
 
 
 class JwtMethod:
@@ -184,8 +143,8 @@ class JwtMethod:
                         asks_outside=True,
                     ),
                     Operation.UPDATE: OperationSpec(
-                        login_handler(_REFUSED, _return),
-                        "Log in and receive a token, with the parameters in the request body.",
+                        _post_callback,
+                        "Log in with the parameters in the request body, or receive the provider's form post.",
                         browser.RETURN,
                         in_turn=False,
                         asks_outside=True,
@@ -262,11 +221,41 @@ async def _poll(ctx: HandlerContext, view: StorageView) -> Login:
 async def _return(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
     state = browser.opened(ctx, config, browser.State)
-    return await _complete(ctx, view, config, state, await browser.exchange_code(ctx, view, config, state))
+    if browser.is_implicit(config):
+        tokens = browser.Tokens(ctx.data["id_token"] or await posted.take(view, state))
+    elif ctx.data["code"]:
+        tokens = await browser.exchange_code(ctx, view, config, state)
+    else:
+        raise missing(browser.RETURN["code"], "code")
+    return await _complete(ctx, view, config, state, tokens)
+
+
+async def _post_callback(ctx: HandlerContext, view: StorageView) -> Response:
+    """Receive a form post, after which the client requests its token, or else log in.
+
+    The provider posts to this path if the web UI started the login, and the browser is then sent on to the UI, which
+    posts again with its client_nonce. A command-line client relays the post that it received.
+    """
+    config = await _config(view)
+    try:
+        state = browser.decrypt_state(ctx, config, browser.State)
+        is_from_ui = state.provider_redirect_uri != state.redirect_uri
+        if not state.is_form_post or (is_from_ui and ctx.data["client_nonce"]):
+            return await login_handler(_REFUSED, _return)(ctx, view)
+        if browser.is_implicit(config):  # anyone can get a state, so store only what the provider signed for it
+            if (await _verify_claims(ctx, view, config, ctx.data["id_token"])).get("nonce") != state.nonce:
+                raise LoginRejected("the nonce claim does not match")
+            await posted.store(ctx, view, state, ctx.data["id_token"])
+    except LoginRejected as refused:
+        raise LoginRefused(_REFUSED, why=str(refused)) from None
+    if not is_from_ui:
+        return Response()
+    location = f"{state.redirect_uri}?{urlencode({name: ctx.data[name] for name in ('state', 'code')})}"
+    return Response(raw=RawBody(content_type="text/plain", body=b"", status=303, headers=(("Location", location),)))
 
 
 async def _complete(
-    ctx: HandlerContext, view: StorageView, config: Config, state: browser.State | device.State, token: str
+    ctx: HandlerContext, view: StorageView, config: Config, state: browser.State | device.State, tokens: browser.Tokens
 ) -> Login:
     """Validate the ID token of a pending login (OIDC Core 1.0, 3.1.3.7) against the current role."""
     role = await _ROLES.load(view, state.role)
@@ -276,7 +265,7 @@ async def _complete(
         raise LoginRejected("the role no longer allows the redirect_uri of this login")
     if isinstance(state, device.State) and role.callback_mode != "device":
         raise LoginRejected("the role no longer allows the device flow")
-    id_claims = await _verify_claims(ctx, view, config, token)
+    id_claims = await _verify_claims(ctx, view, config, tokens.id_token)
     _check_issuer(config, str(id_claims.get("iss", "")))
     audiences = id_claims.get("aud")
     if config.client_id not in (audiences if isinstance(audiences, list) else [audiences]):
@@ -286,7 +275,8 @@ async def _complete(
     if isinstance(state, browser.State) and id_claims.get("nonce") != state.nonce:
         raise LoginRejected("the nonce claim does not match")
     proof = SingleUse(state.verifier if isinstance(state, browser.State) else state.code, state.expires)
-    return msgspec.structs.replace(_login_of(ctx, role, state.role, config, id_claims, is_oidc=True), single_use=proof)
+    login = await _login_of(ctx, role, state.role, config, id_claims, tokens.access_token, is_oidc=True)
+    return msgspec.structs.replace(login, single_use=proof)
 
 
 def _check_issuer(config: Config, issuer: str) -> None:
@@ -316,12 +306,13 @@ async def _authenticate(ctx: HandlerContext, view: StorageView, config: Config, 
         raise LoginRejected("the role does not exist")
     if role.role_type != "jwt":
         raise LoginRejected("the role has role_type oidc, so it does not accept a JWT directly")
-    return _login_of(ctx, role, name, config, await _verify_claims(ctx, view, config, ctx.data["jwt"].strip()))
+    verified = await _verify_claims(ctx, view, config, ctx.data["jwt"].strip())
+    return await _login_of(ctx, role, name, config, verified, ctx.data["distributed_claim_access_token"])
 
 
 async def _verify_claims(ctx: HandlerContext, view: StorageView, config: Config, token: str) -> Mapping[str, Any]:
     """Verify a JWT's signature and return its claims. Raises LoginRejected."""
-    if not (config.public_keys or config.jwks_url or config.discovery_url):
+    if not (config.public_keys or config.jwks_url or config.discovery_url or config.jwks_pairs):
         raise LoginRejected("the auth method is not configured: write to its path config")
     return await key_source.verified_claims(ctx, view, config, token)
 
@@ -333,80 +324,107 @@ def _with_default_audience(role: Role, config: Config) -> Role:
     return msgspec.structs.replace(role, bound_audiences=(config.client_id,))
 
 
-def _login_of(
-    ctx: HandlerContext, role: Role, name: str, config: Config, said: Mapping[str, Any], *, is_oidc: bool = False
+async def _login_of(
+    ctx: HandlerContext,
+    role: Role,
+    name: str,
+    config: Config,
+    said: Mapping[str, Any],
+    access_token: str,
+    *,
+    is_oidc: bool = False,
 ) -> Login:
-    fitting = claims.check(
-        _with_default_audience(role, config) if is_oidc else role, said, config.bound_issuer, ctx.now
-    )
+    bound, added = _with_default_audience(role, config) if is_oidc else role, providers.Additions()
     check_network(ctx, role.params)
+    if config.provider_config:  # ask the provider only about a current token; bound_claims may name what it adds
+        claims.check(msgspec.structs.replace(bound, bound_claims={}), said, config.bound_issuer, ctx.now)
+        added = await providers.additions(ctx, config, role, said, access_token)
+        said = {**added.claims, **said}
+    fitting = claims.check(bound, said, config.bound_issuer, ctx.now)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}
     known = {_SAID: json.dumps(fitting), **({_OIDC_LOGIN: "true"} if is_oidc else {})}
     login = role.params.login(who, display_name=who, metadata=metadata, known=known)
     case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
-    if role.groups_claim and claims.claim(said, role.groups_claim) is None:  # a group's policies may deny access
-        raise LoginRejected("the claim in groups_claim is missing")
-    return msgspec.structs.replace(login, groups=claims.groups(role, said), case_insensitive=case_insensitive)
+    groups = added.groups
+    if groups is None:
+        if role.groups_claim and claims.claim(said, role.groups_claim) is None:  # a group's policies may deny access
+            raise LoginRejected("the claim in groups_claim is missing")
+        groups = claims.groups(role, said)
+    return msgspec.structs.replace(login, groups=groups, case_insensitive=case_insensitive)
 
 
 def _config_response(config: Config) -> dict[str, Any]:
-    of_discovery = bool(config.discovery_url)
     return {
-        "jwks_url": config.jwks_url,
-        "oidc_discovery_url": config.discovery_url,
-        "jwks_ca_pem": "" if of_discovery else config.ca_pem,
-        "oidc_discovery_ca_pem": config.ca_pem if of_discovery else "",
-        "jwt_validation_pubkeys": list(config.public_keys),
-        "bound_issuer": config.bound_issuer,
-        "jwt_supported_algs": list(config.algorithms),
-        "default_role": config.default_role,
-        "oidc_client_id": config.client_id,
-        "namespace_in_state": True,  # state carries everything that a login needs
+        **response(config),
+        **dict(zip(_ca_parameters(config.discovery_url), (config.ca_pem, config.unused_ca_pem), strict=True)),
+        "jwks_pairs": [{"jwks_url": url, "jwks_ca_pem": ca_pem} for url, ca_pem in config.jwks_pairs],
+        "provider_config": providers.without_secrets(config.provider_config),
     }
 
 
-async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    config = _validated_config(ctx)
-    view.delete("keys")
-    if not config.public_keys:  # fail now instead of at every login
-        keys = await ctx.compute(key_source.fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
-        fetched = key_source.Fetched(keys=keys, at=int(ctx.now.timestamp()))
-        view.put("keys", msgspec.msgpack.encode(fetched))
+def _ca_parameters(discovery_url: str) -> tuple[str, str]:
+    """Return the parameters of `Config.ca_pem` and `Config.unused_ca_pem`."""
+    return ("oidc_discovery_ca_pem", "jwks_ca_pem") if discovery_url else ("jwks_ca_pem", "oidc_discovery_ca_pem")
+
+
+async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+    config = await _validated_config(ctx, view, before)
+    sources = {f"keys-{index}": (url, "", ca_pem) for index, (url, ca_pem) in enumerate(config.jwks_pairs)}
+    if config.jwks_url or config.discovery_url:
+        sources["keys"] = (config.jwks_url, config.discovery_url, config.ca_pem)
+    for path, source in sources.items():  # fail now instead of at every login
+        keys = await ctx.compute(key_source.fetch_jwks, *source)
+        save(view, path, key_source.Fetched(keys=keys, at=int(ctx.now.timestamp())))
     return config
 
 
 async def _import_config(ctx: HandlerContext, view: StorageView) -> Response:
-    view.delete("keys")
-    return Response(warnings=_SETTINGS.store(view, _validated_config(ctx)))
+    return Response(warnings=_SETTINGS.store(view, await _validated_config(ctx, view, await _SETTINGS.find(view))))
 
 
-def _validated_config(ctx: HandlerContext) -> Config:
-    data = ctx.data
-    sources = [name for name in ("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys") if data[name]]
-    if len(sources) != 1:
-        raise InvalidArgument(
-            "set exactly one of jwks_url, oidc_discovery_url and jwt_validation_pubkeys", field="jwks_url"
-        )
-    for pem in data["jwt_validation_pubkeys"]:
-        key_source.read_public_key(pem)
-    config = Config(
-        jwks_url=data["jwks_url"],
-        discovery_url=data["oidc_discovery_url"],
-        ca_pem=data["oidc_discovery_ca_pem"] if data["oidc_discovery_url"] else data["jwks_ca_pem"],
-        public_keys=data["jwt_validation_pubkeys"],
-        bound_issuer=data["bound_issuer"],
-        algorithms=data["jwt_supported_algs"],
+async def _validated_config(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
+    """Return the configuration that a request describes, and delete the keys that were fetched for the previous one."""
+    data, before = ctx.data, before or Config()
+    sources = ("jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys", "jwks_pairs")
+    if sum(bool(data[name]) for name in sources) != 1:
+        raise InvalidArgument(f"set exactly one of {', '.join(sources[:-1])} and {sources[-1]}", field="jwks_url")
+    used_ca, unused_ca = _ca_parameters(data["oidc_discovery_url"])
+    config = updated(
+        Config(namespace_in_state=before.namespace_in_state),
+        data,
+        ca_pem=data[used_ca],
+        unused_ca_pem=data[unused_ca],
+        jwks_pairs=tuple((pair["jwks_url"], pair["jwks_ca_pem"]) for pair in data["jwks_pairs"]),
         default_role=data["default_role"].lower(),
-        client_id=data["oidc_client_id"],
-        client_secret=data["oidc_client_secret"],
+        provider_config="" if data["provider_config"] == "{}" else data["provider_config"],
         state_key=ctx.random_bytes(32),
     )
+    for pem in config.public_keys:
+        key_source.read_public_key(pem)
     if config.client_id and not config.discovery_url:
         raise InvalidArgument("oidc_client_id requires oidc_discovery_url", field="oidc_discovery_url")
-    if not config.public_keys:
-        check_http_url(config.jwks_url or config.discovery_url, sources[0])
-        trust_of(config.ca_pem, "oidc_discovery_ca_pem" if config.discovery_url else "jwks_ca_pem")
+    if "id_token" in config.oidc_response_types and config.oidc_response_mode != "form_post":
+        raise InvalidArgument(
+            "the response type id_token requires oidc_response_mode=form_post", field="oidc_response_mode"
+        )
+    for name, url in _urls(config):
+        check_http_url(url, name)
+    for _, ca_pem in config.jwks_pairs:
+        trust_of(ca_pem, "jwks_pairs")
+    if config.jwks_url or config.discovery_url:
+        trust_of(config.ca_pem, used_ca)
+    providers.validate(config.provider_config)
+    if config.jwks_pairs or config.provider_config or config.oidc_response_mode == "form_post":
+        (await view.feature_level()).require(FeatureLevel.V0_4, "jwks_pairs, provider_config or form_post")
+    for path in ("keys", *(f"keys-{index}" for index in range(len(before.jwks_pairs)))):
+        view.delete(path)
     return config
+
+
+def _urls(config: Config) -> list[tuple[str, str]]:
+    """Return the URLs of the key source, each after its parameter's name."""
+    single = [("jwks_url", config.jwks_url), ("oidc_discovery_url", config.discovery_url)]
+    return [(name, url) for name, url in (*single, *(("jwks_pairs", url) for url, _ in config.jwks_pairs)) if url]
 
 
 def _check(role: Role) -> Sequence[str]:
@@ -423,7 +441,7 @@ def _check(role: Role) -> Sequence[str]:
             )
         return warnings  # the audience defaults to the client ID
     if role.max_age and not role.accepts_oidc:
-        raise InvalidArgument("max_age applies only to roles with role_type=oidc", field="max_age")
+        warnings.append("max_age is meant for OIDC logins: this role rejects a JWT without a recent auth_time claim")
     if not (role.bound_audiences or role.bound_subject or role.bound_claims or role.params.token_bound_cidrs):
         raise InvalidArgument(
             "the role would accept every JWT of this issuer: set bound_audiences, bound_subject, bound_claims"
@@ -447,7 +465,11 @@ class _JwtRoles(Roles[Role]):
         Such a role accepts both JWT logins (the default in release 0.2.0) and OIDC logins (Vault's default). However,
         if it has allowed_redirect_uris and no bound_* constraint, it accepts only OIDC logins, because it would
         otherwise accept every JWT of its issuer.
+
+        In Vault mode, role_type defaults to oidc in every write that has allowed_redirect_uris.
         """
+        if ctx.like_vault and ctx.data["allowed_redirect_uris"] and not ctx.data["role_type"]:
+            ctx = msgspec.structs.replace(ctx, data={**ctx.data, "role_type": "oidc"})
         if ctx.data["role_type"] is not None:
             before = before and msgspec.structs.replace(before, is_untyped=False)
         elif before is None:
@@ -456,7 +478,7 @@ class _JwtRoles(Roles[Role]):
         return await super().build_record(ctx, view, before)
 
 
-_ROLES = _JwtRoles(Role, ROLE, _check, gated=("max_age",))
+_ROLES = _JwtRoles(Role, {}, _check, resets=["bound_claims_type"])
 
 
 _SETTINGS = Settings(
@@ -466,7 +488,8 @@ _SETTINGS = Settings(
     _config_response,
     help="Configure the keys that verify JWTs, and the OIDC client.",
     default=Config(),
-    risks=lambda config: url_risks("jwks_url", config.jwks_url) + url_risks("oidc_discovery_url", config.discovery_url),
+    risks=lambda config: [risk for name, url in _urls(config) for risk in url_risks(name, url)],
+    vault_default=lambda: None,
     asks_outside=True,
     cached=True,
 )

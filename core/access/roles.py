@@ -103,7 +103,7 @@ def _names(value: str | Sequence[str] | None) -> Sequence[str]:
 def _granted(data: Mapping[str, Any], parameters: Sequence[str]) -> tuple[str, ...]:
     names: set[str] = set()
     for parameter in parameters:
-        names.update(_names(data.get(parameter)))
+        names.update(name.strip().lower() for name in _names(data.get(parameter)) if name)  # a read has the spelling
     if "token_policies" in parameters and not data.get("token_no_default_policy"):
         names.add(DEFAULT_POLICY)
     return tuple(sorted(names))

@@ -33,6 +33,7 @@ async def entity_of_login(
     *,
     groups: Sequence[str] | None = None,
     other_names: Sequence[str] = (),
+    custom_metadata: Mapping[str, str] | None = None,
 ) -> str:
     """Return the ID of a login's entity, creating the entity if the alias is new. Writes only what has changed.
 
@@ -40,6 +41,7 @@ async def entity_of_login(
     metadata: the auth method's metadata, stored on the alias.
     groups: the login's external group names; None leaves the entity's groups unchanged.
     other_names: see `Login.other_aliases`.
+    custom_metadata: stored on the alias only if it is new, as in Vault.
 
     Raises PermissionDenied if the entity of any of the names is disabled.
     """
@@ -61,6 +63,7 @@ async def entity_of_login(
             created=now,
             updated=now,
             metadata=dict(metadata),
+            custom_metadata=dict(custom_metadata or {}),
         )
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:

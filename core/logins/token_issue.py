@@ -61,6 +61,7 @@ async def resolve_entity(
         random_bytes,
         groups=login.groups,
         other_names=login.other_aliases,
+        custom_metadata=login.alias_custom_metadata,
     )
     return entity_id, await cached_policies_of(txn, at.scope, entity_id)
 

@@ -50,7 +50,6 @@ class Rejected(Classification):
     accepts: tuple[object, ...] = ()
 
 
-_ALIAS_METADATA = Rejected("alias_metadata", "set custom_metadata on the entity alias instead")
 _MANAGED_KEYS = Rejected("managed_key_id managed_key_name", "managed keys are not available")
 _SNAPSHOT_READ = Rejected("read_snapshot_id", "snapshots cannot be loaded for reading")
 _SNAPSHOT_RECOVERY = Rejected("recover_snapshot_id", "single objects cannot be recovered from a snapshot")
@@ -63,17 +62,7 @@ _WORKLOAD_IDENTITY = (
     Harmless("identity_token_ttl", "it applies only with identity_token_audience"),
 )
 _NULL_BIND = Harmless("deny_null_bind", "an empty password is always rejected")
-_LDAP_LOGIN = (_ALIAS_METADATA, _NULL_BIND, Harmless("connection_timeout", "request_timeout also limits connecting"))
-_JWT = (
-    _ALIAS_METADATA,
-    Rejected("jwks_pairs", "use jwks_url, with one mount for each key set"),
-    Rejected("provider_config distributed_claim_access_token", "groups are read only from the token's groups_claim"),
-    Rejected("oidc_response_mode", "the provider must respond in the query", accepts=("query",)),
-    Rejected("id_token", "only the authorization code flow is available"),
-    Rejected("oidc_response_types", "only the authorization code flow is available", accepts=("code",)),
-    Harmless("unsupported_critical_cert_extensions", "a certificate with an unknown critical extension is rejected"),
-    Harmless("verbose_oidc_logging", "tokens and claims are never logged"),
-)
+_LDAP_LOGIN = (_NULL_BIND, Harmless("connection_timeout", "request_timeout also limits connecting"))
 
 CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "sys": (
@@ -104,30 +93,22 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("token", "send the token in the body of a POST request", paths="lookup"),
         Harmless("token", "the path applies to the calling token", paths="lookup-self renew-self"),
     ),
-    "auth/approle": (_ALIAS_METADATA,),
+    "auth/approle": (),
     "auth/aws": (
-        _ALIAS_METADATA,
         *_ROOT_ROTATION,
         *_WORKLOAD_IDENTITY,
         Rejected("role_arn", "workload identity federation is not available", paths="config/client"),
         Harmless("max_retries", "the client retries a failed login"),
     ),
     "auth/azure": (
-        _ALIAS_METADATA,
         *_ROOT_ROTATION,
         *_WORKLOAD_IDENTITY,
         Rejected("environment", "set the cloud's endpoints explicitly", accepts=("AzurePublicCloud",)),
         Harmless("max_retries max_retry_delay retry_delay", "the client retries a failed login"),
         Harmless("root_password_ttl", "no root password is generated"),
     ),
-    "auth/cert": (
-        _ALIAS_METADATA,
-        Harmless("ocsp_max_retries", "the client retries a failed login"),
-        Harmless("ocsp_cache_size role_cache_size", "it affects only performance"),
-        Harmless("enable_metadata_on_failures", "the reason for a failed login is in the node's log"),
-    ),
+    "auth/cert": (),
     "auth/gcp": (
-        _ALIAS_METADATA,
         *_ROOT_ROTATION,
         *_WORKLOAD_IDENTITY,
         Rejected("service_account_email", "workload identity federation is not available"),
@@ -135,27 +116,18 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("gce_metadata iam_metadata", "the alias metadata is not configurable", accepts=("default",)),
         Harmless("google_certs_endpoint", "Vault ignores it too"),
     ),
-    "auth/github": (_ALIAS_METADATA,),
-    "auth/jwt": _JWT,
+    "auth/github": (),
+    "auth/jwt": (),
     "auth/kerberos": _LDAP_LOGIN,
-    "auth/kubernetes": (
-        _ALIAS_METADATA,
-        Rejected("use_annotations_as_alias_metadata", "set custom_metadata on the entity alias instead"),
-    ),
+    "auth/kubernetes": (),
     "auth/ldap": (
         *_LDAP_LOGIN,
         *_ROOT_ROTATION,
         Harmless("password_policy rotation_url", "the bind password is not rotated"),
     ),
-    "auth/oidc": _JWT,
-    "auth/radius": (
-        _ALIAS_METADATA,
-        Harmless("dial_timeout", "RADIUS uses UDP, so only read_timeout applies"),
-    ),
-    "auth/userpass": (
-        _ALIAS_METADATA,
-        Rejected("password_hash", "only a snapshot import accepts bcrypt hashes, so send the password"),
-    ),
+    "auth/oidc": (),
+    "auth/radius": (),
+    "auth/userpass": (),
     "aws": (
         *_ROOT_ROTATION,
         *_WORKLOAD_IDENTITY,

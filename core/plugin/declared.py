@@ -138,7 +138,13 @@ def defaults(kind: type[msgspec.Struct]) -> dict[str, Any]:
 
 
 async def require_levels(view: StorageView, record: msgspec.Struct) -> None:
-    """Raise FailedPrecondition if a record uses a parameter that some node of the cluster would ignore."""
+    """Raise FailedPrecondition if a record uses a parameter that some node of the cluster would ignore.
+
+    The records that it contains, such as its token parameters, are checked too.
+    """
+    for value in msgspec.structs.astuple(record):
+        if isinstance(value, msgspec.Struct):
+            await require_levels(view, value)
     for name, (attribute, _, details, default) in _declared(type(record)).items():
         if details.level is not None and getattr(record, attribute) != default:
             (await view.feature_level()).require(details.level, name)

@@ -21,7 +21,7 @@ from holdfast.core.plugin import (
     StorageView,
 )
 from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
-from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.records import find
@@ -33,7 +33,6 @@ _TOKEN_PARAMETERS = (
     "token_period",
     "token_explicit_max_ttl",
     "token_num_uses",
-    "token_bound_cidrs",
     "token_no_default_policy",
     "token_type",
 )
@@ -49,6 +48,7 @@ _FIELDS: Mapping[str, Field] = {
     "orphan": Boolean("Create orphan tokens, which are not revoked with the calling token."),
     "renewable": Boolean("Allow tokens of this role to be renewed. Defaults to true."),
     **{name: TOKEN_FIELDS[name] for name in _TOKEN_PARAMETERS},
+    "token_bound_cidrs": Networks("CIDR blocks from which the role's tokens can be used.", default=None),
 }
 """The parameters of a token role. An omitted parameter is None and leaves the stored value unchanged."""
 
@@ -61,7 +61,7 @@ _DEPRECATED_NAMES = {
 
 _WRITE_FIELDS: Mapping[str, Field] = {
     **_FIELDS,
-    **{older: dataclasses.replace(TOKEN_FIELDS[name], deprecated=name) for name, older in _DEPRECATED_NAMES.items()},
+    **{older: dataclasses.replace(_FIELDS[name], deprecated=name) for name, older in _DEPRECATED_NAMES.items()},
 }
 
 

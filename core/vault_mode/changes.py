@@ -45,4 +45,21 @@ CHANGES: Sequence[Change] = (
         "A mount that was enabled as `kv` without a version has the option `version=1`.",
         "It has no such option.",
     ),
+    Change(
+        "Alias metadata",
+        "An `approle` alias has the role's name, and a `userpass` or `radius` alias has the username.",
+        "An `approle` alias also has the metadata of the last login's secret ID, and the others have none.",
+    ),
+    Change(
+        "Defaults of auth methods",
+        "A secret ID that never expires has the `expiration_time` null, a `cert` role's `display_name` may be empty,"
+        " `radius` waits 5 seconds, and an unconfigured `jwt` mount returns defaults.",
+        "The time is in the year 1, the name is the role's, `radius` waits 10 seconds, and `jwt` returns 404.",
+    ),
+    Change(
+        "Omitted role parameters",
+        "A write keeps `role_type`, `bound_claims_type` and `bound_service_account_namespace_selector`, and a `jwt`"
+        " role without a type accepts JWT logins.",
+        "The last two are reset, and `role_type` is `oidc` if the write has `allowed_redirect_uris`.",
+    ),
 )

@@ -16,18 +16,14 @@ from holdfast.core.request import Response
 
 _ROTATION = {"rotation_period": 0, "rotation_schedule": "", "rotation_window": 0}
 _CLOUD = {**_ROTATION, "identity_token_audience": ""}
-_JWT: Mapping[str, Any] = {"jwks_pairs": [], "provider_config": {}}
 _LDAP = {"case_sensitive_names": False}
 
 _FIELDS: Mapping[str, tuple[str, Mapping[str, Any]]] = {
     "aws": ("config/client", {**_CLOUD, "role_arn": ""}),
     "azure": ("config", _CLOUD),
     "gcp": ("config", _CLOUD),
-    "jwt": ("config", _JWT),
     "kerberos": ("config/ldap", _LDAP),
-    "kubernetes": ("config", {"use_annotations_as_alias_metadata": False}),
     "ldap": ("config", {**_ROTATION, **_LDAP}),
-    "oidc": ("config", _JWT),
 }
 """The configuration path of each type of auth method, and its added fields."""
 
@@ -49,6 +45,4 @@ def with_disabled_features(path: str, response: Response) -> Response:
         config_path, fields = _FIELDS.get(response.mount_type, ("", {}))
         if path.endswith(f"/{config_path}"):
             added |= fields
-        if "token_no_default_policy" in response.data:  # a role, or a configuration with token parameters
-            added["alias_metadata"] = {}
     return msgspec.structs.replace(response, data={**added, **response.data}) if added else response

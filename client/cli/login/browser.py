@@ -24,6 +24,8 @@ PORT = 8250
 
 WAIT_S = 300.0
 
+_FORM_BYTES_MAX = 128 * 1024
+
 _PAGE = """<!doctype html><meta charset="utf-8"><title>Holdfast</title>
 <body style="font: 1.2em sans-serif; margin: 4em"><h1>%s</h1><p>You can close this window.</p></body>"""
 
@@ -46,14 +48,21 @@ class _CallbackHandler(BaseHTTPRequestHandler):
     timeout = 10
 
     def do_GET(self) -> None:
-        url = urlsplit(self.path)
-        query = {name: values[0] for name, values in parse_qs(url.query).items()}
-        is_callback = url.path == "/oidc/callback" and ("code" in query or "error" in query)
+        self._receive(urlsplit(self.path).query)
+
+    def do_POST(self) -> None:
+        self._receive(self.rfile.read(min(abs(int(self.headers.get("Content-Length", 0))), _FORM_BYTES_MAX)).decode())
+
+    def _receive(self, form: str) -> None:
+        query = {name: values[0] for name, values in parse_qs(form).items()}
+        is_callback = urlsplit(self.path).path == "/oidc/callback" and bool(
+            query.keys() & {"code", "id_token", "error"}
+        )
         is_callback = is_callback and query.get("state") == self.server.state  # any page can redirect the browser here
         if is_callback:
             self.server.callback_query = query
         message = (
-            "Not found." if not is_callback else "You are logged in." if "code" in query else "You are not logged in."
+            "Not found." if not is_callback else "You are not logged in." if "error" in query else "You are logged in."
         )
         body = (_PAGE % message).encode()
         self.send_response(200 if is_callback else 404)
@@ -102,9 +111,13 @@ def log_in_by_browser(app: App, arguments: dict[str, str], path: str) -> Logical
             )
         callback = {
             "state": callback_query.get("state", ""),
-            "code": callback_query["code"],
+            "code": callback_query.get("code", ""),
             "client_nonce": client_nonce,
         }
+        if "id_token" in callback_query:  # it is sent in a body, because URLs are logged
+            client.logical.write(
+                f"auth/{path.strip('/')}/oidc/callback", callback | {"id_token": callback_query["id_token"]}
+            )
         return client.logical.read(f"auth/{path.strip('/')}/oidc/callback", callback)
 
 

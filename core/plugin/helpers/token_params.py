@@ -6,12 +6,13 @@ An auth method stores `TokenParams` in its own record and builds a Login from th
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, Field, Integer, Login, Text, TokenType
-from holdfast.core.plugin.forms import Networks, Policies
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Login, Text, TokenType
+from holdfast.core.plugin.declared import Pairs, Stored, Written, parameters, response, updated
+from holdfast.core.plugin.forms import Metadata, Networks, Policies
 from holdfast.proto.errors import InvalidArgument
 
 _TYPES = {
@@ -22,23 +23,6 @@ _TYPES = {
     "service": (True, TokenType.SERVICE),
     "batch": (True, TokenType.BATCH),
 }
-
-TOKEN_FIELDS: Mapping[str, Field] = {
-    "token_ttl": Duration("Initial TTL of the issued tokens."),
-    "token_max_ttl": Duration("Maximum TTL of the issued tokens, including renewals."),
-    "token_explicit_max_ttl": Duration("Hard limit on the lifetime of the issued tokens, including periodic ones."),
-    "token_period": Duration("Issue periodic tokens: each renewal resets the TTL to this value, with no maximum TTL."),
-    "token_policies": Policies("Policies to attach to the issued tokens.", default=None),
-    "token_no_default_policy": Boolean("Do not attach the default policy to the issued tokens."),
-    "token_num_uses": Integer("Maximum number of uses of an issued token; 0 for no limit.", maximum=2**31 - 1),
-    "token_bound_cidrs": Networks("CIDR blocks from which clients may log in and use the issued tokens.", default=None),
-    "token_type": Text(
-        'Type of the issued tokens: "service", "batch", "default-service" or "default-batch".',
-        default=None,
-        choices=tuple(filter(None, _TYPES)),
-    ),
-}
-"""The declarations of all token parameters. An omitted parameter is None."""
 
 
 def type_of(value: str) -> tuple[bool, TokenType]:
@@ -52,29 +36,47 @@ def type_of(value: str) -> tuple[bool, TokenType]:
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
     """The stored `token_*` parameters of an auth method's user or role. Durations are in seconds; 0 means unset."""
 
-    token_ttl: int = 0
-    token_max_ttl: int = 0
-    token_explicit_max_ttl: int = 0
-    token_period: int = 0
-    token_policies: tuple[str, ...] = ()
-    token_no_default_policy: bool = False
-    token_num_uses: int = 0
-    token_bound_cidrs: tuple[str, ...] = ()
-    token_type: str = ""
+    token_ttl: Annotated[int, Duration("Initial TTL of the issued tokens.")] = 0
+    token_max_ttl: Annotated[int, Duration("Maximum TTL of the issued tokens, including renewals.")] = 0
+    token_explicit_max_ttl: Annotated[
+        int, Duration("Hard limit on the lifetime of the issued tokens, including periodic ones.")
+    ] = 0
+    token_period: Annotated[
+        int, Duration("Issue periodic tokens: each renewal resets the TTL to this value, with no maximum TTL.")
+    ] = 0
+    token_policies: Annotated[
+        tuple[str, ...], Policies("Policies to attach to the issued tokens.", as_written=True)
+    ] = ()
+    token_no_default_policy: Annotated[bool, Boolean("Do not attach the default policy to the issued tokens.")] = False
+    token_num_uses: Annotated[
+        int, Integer("Maximum number of uses of an issued token; 0 for no limit.", maximum=2**31 - 1)
+    ] = 0
+    token_bound_cidrs: Annotated[
+        tuple[str, ...],
+        Networks(
+            "CIDR blocks from which clients may log in and use the issued tokens.", as_written=True, bare_hosts=True
+        ),
+    ] = ()
+    token_type: Annotated[
+        str,
+        Text(
+            'Type of the issued tokens: "service", "batch", "default-service" or "default-batch".',
+            choices=tuple(filter(None, _TYPES)),
+        ),
+    ] = ""
+    alias_metadata: Annotated[
+        Pairs,
+        Metadata("Custom metadata for the entity alias that a client's first login creates."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = ()
+    written: Written = ()
 
     def changed(self, data: Mapping[str, Any], *, aliases: Mapping[str, str] | None = None) -> TokenParams:
         """Return the parameters updated from a request; omitted ones are unchanged. Raises InvalidArgument.
 
         aliases: the deprecated name of each parameter that has one.
         """
-        given: dict[str, Any] = {}
-        for name in TOKEN_FIELDS:
-            value = data.get(name)
-            if value is None:
-                value = data.get((aliases or {}).get(name, ""))
-            if value is not None:
-                given[name] = value
-        params = msgspec.structs.replace(self, **given)
+        params = updated(self, data, aliases=aliases)
         if params.token_max_ttl and params.token_ttl > params.token_max_ttl:
             raise InvalidArgument("token_ttl is longer than token_max_ttl", field="token_ttl")
         if "root" in params.token_policies:
@@ -87,9 +89,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
 
     def to_response(self) -> dict[str, Any]:
         """Return the parameters as response fields."""
-        return {
-            name: list(value) if isinstance(value := getattr(self, name), tuple) else value for name in TOKEN_FIELDS
-        } | {"token_type": self.token_type or "default"}
+        return response(self) | {"token_type": self.token_type or "default"}
 
     def login(
         self,
@@ -114,6 +114,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
             display_name=display_name,
             metadata=dict(metadata or {}),
             alias_metadata=None if alias_metadata is None else dict(alias_metadata),
+            alias_custom_metadata=dict(self.alias_metadata),
             known=dict(known or {}),
             ttl_s=self.token_ttl,
             max_ttl_s=self.token_max_ttl,
@@ -124,3 +125,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
             type=type_ if explicit else None,
             no_default_policy=self.token_no_default_policy,
         )
+
+
+TOKEN_FIELDS: Mapping[str, Field] = parameters(TokenParams)
+"""The declarations of all token parameters. They keep the client's spelling, and an omitted parameter is None."""

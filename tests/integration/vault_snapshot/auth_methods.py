@@ -32,6 +32,7 @@ LOGINS = ("approle", "userpass", "jwt", "kubernetes", "ldap", "github", "aws iam
 COMPARED = (
     "approle/role/web",
     "approle/role/web/role-id",
+    "approle/role/local",
     "userpass/users/ada",
     "jwt/config",
     "jwt/role/web",
@@ -44,6 +45,7 @@ COMPARED = (
     "ldap/users/ada",
     "cert/config",
     "cert/certs/web",
+    "cert/certs/ocsp",
     "cert/crls/revoked",
     "aws/config/client",
     "aws/config/identity",
@@ -131,9 +133,9 @@ def _log_in(api: Api, path: str, body: Any) -> requests.Response:
 
 
 def _fill_stored(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> None:
-    _write(vault, "approle/role/Web", **TOKEN, secret_id_bound_cidrs=["127.0.0.0/8"])
+    _write(vault, "approle/role/Web", **TOKEN, secret_id_bound_cidrs=["127.0.0.0/8"], alias_metadata={"team": "shop"})
     _write(vault, "approle/role/local", local_secret_ids=True, period="1h", policies="app", secret_id_ttl="9h")
-    _write(vault, "approle/role/labelled", alias_metadata={"team": "shop"})
+    _write(vault, "approle/role/labelled", token_policies=["too-long-" * 20])
 
     def credentials(role: str, **body: Any) -> dict[str, str]:
         secret_id = _write(vault, f"approle/role/{role}/secret-id", **body)["secret_id"]
@@ -212,7 +214,7 @@ def _fill_cert(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> None
     _write(vault, "cert/config", enable_identity_alias_metadata=True)
     names = {"allowed_common_names": ["web-*"], "allowed_organizational_units": ["shop"]}
     _write(vault, "cert/certs/web", certificate=ca.pem, display_name="web", **names, **TOKEN)
-    _write(vault, "cert/certs/ocsp", certificate=ca.pem, ocsp_enabled=True)
+    _write(vault, "cert/certs/ocsp", certificate=ca.pem, ocsp_enabled=True, allowed_common_names="checked")
     _write(vault, "cert/crls/revoked", crl=ca.revoke(held["certificates"]["web-revoked"]))
 
 
@@ -338,7 +340,6 @@ class TestAuthMethods:
         assert sorted((item["severity"], item["kind"], item["name"].partition(" ")[0]) for item in findings) == [
             ("withheld", "auth method", "auth/old-nested/"),
             ("withheld", "auth role", "auth/old-approle/labelled"),
-            ("withheld", "auth role", "auth/old-cert/ocsp"),
             ("withheld", "policy mapping", "auth/old-nested/groups/sales/contractors"),
             ("withheld", "token", "auth/old-approle/login"),
             ("withheld", "token", "auth/old-nested/login/bob"),

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode, request_id
+from support.feature_levels import set_level
 
 from holdfast.auth.approle import ApproleMethod, roles, tidy
 from holdfast.core.mounts.scope import ROOT
@@ -18,6 +19,7 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 HERE, ELSEWHERE = {"remote_address": "10.1.2.3:9"}, {"remote_address": "192.168.0.1:9"}
@@ -313,7 +315,7 @@ async def test_every_parameter_has_a_path_of_its_own() -> None:
         ("secret-id-num-uses", {"secret_id_num_uses": 4}, "secret_id_num_uses", 4),
         ("secret-id-ttl", {"secret_id_ttl": "5m"}, "secret_id_ttl", 300),
         ("bound-cidr-list", {"bound_cidr_list": "10.0.0.0/8"}, "secret_id_bound_cidrs", ["10.0.0.0/8"]),
-        ("token-bound-cidrs", {"token_bound_cidrs": "10.0.0.1"}, "token_bound_cidrs", ["10.0.0.1/32"]),
+        ("token-bound-cidrs", {"token_bound_cidrs": "10.0.0.1"}, "token_bound_cidrs", ["10.0.0.1"]),
     ):
         before = (await node.ask("read", base))[name]
         await node.ask("update", f"{base}/{path}", data)
@@ -403,9 +405,9 @@ async def test_nothing_stored_holds_a_secret_id() -> None:
         ({"secret_id_ttl": "soon"}, "secret_id_ttl"),
         ({"secret_id_num_uses": -1}, "secret_id_num_uses"),
         ({"secret_id_bound_cidrs": "here"}, "secret_id_bound_cidrs"),
-        ({"local_secret_ids": True}, "local_secret_ids"),
         ({"token_ttl": "2h", "token_max_ttl": "1h"}, "token_ttl"),
         ({"token_policies": "root"}, "token_policies"),
+        ({"token_policies": [" Root"]}, "token_policies"),
         ({"bind_secret_id": "perhaps"}, "bind_secret_id"),
         ({"role_id": "x" * 600}, "role_id"),
         ({"colour": "red"}, "data"),
@@ -430,3 +432,32 @@ async def test_a_damaged_record_is_no_refusal() -> None:
     await node.consensus.propose(txn.batch(), timeout_s=1)
     with pytest.raises(HoldfastError, match="does not parse"):
         await node.ask("read", "auth/approle/role/web")
+
+
+async def test_only_a_new_role_can_set_local_secret_ids() -> None:
+    node = await started(local_secret_ids=True)
+    await node.ask("update", "auth/approle/role/web", {"local_secret_ids": True, "token_ttl": 60})
+    with pytest.raises(InvalidArgument, match="during role creation"):
+        await node.ask("update", "auth/approle/role/web", {"local_secret_ids": False})
+    assert (await node.ask("read", "auth/approle/role/web"))["local_secret_ids"] is True
+
+
+async def test_login_uses_effective_policies_and_sets_custom_metadata_once() -> None:
+    node = await started(token_policies="Web", alias_metadata={"team": "a"})
+    secret = (await secret_id(node))["secret_id"]
+    assert (await login(node, secret))["policies"] == ["default", "web"]
+    await node.ask("update", "auth/approle/role/web", {"alias_metadata": {"team": "b"}})
+    (alias,) = (await node.ask("read", f"identity/entity/id/{(await login(node, secret))['entity_id']}"))["aliases"]
+    assert alias["custom_metadata"] == {"team": "a"}
+    await set_level(node, FeatureLevel.V0_3)
+    with pytest.raises(FailedPrecondition, match="alias_metadata"):
+        await node.ask("update", "auth/approle/role/new", {"alias_metadata": {"team": "b"}})
+
+
+@pytest.mark.parametrize("vault_mode", [False, True])
+async def test_secret_id_metadata_reaches_the_alias_only_in_vault_mode(vault_mode: bool) -> None:
+    node = await started()
+    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
+    auth = await login(node, (await secret_id(node, {"metadata": {"host": "a"}}))["secret_id"])
+    (alias,) = (await node.ask("read", f"identity/entity/id/{auth['entity_id']}"))["aliases"]
+    assert alias["metadata"] == {"role_name": "web"} | ({"host": "a"} if vault_mode else {})

@@ -371,8 +371,6 @@ async def test_an_ocsp_server_is_asked_and_its_silence_refuses_by_choice(tmp_pat
     [
         ({"certificate": ""}, "certificate"),
         ({"certificate": "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"}, "certificate"),
-        ({"required_extensions": "1.2.3.4"}, "required_extensions"),
-        ({"ocsp_enabled": True}, "ocsp_servers_override"),
         ({"ocsp_servers_override": "ldap://ocsp.example.com"}, "ocsp_servers_override"),
         ({"ocsp_ca_certificates": "none"}, "ocsp_ca_certificates"),
     ],

@@ -146,3 +146,17 @@ async def test_query_all_servers_needs_every_server(responder: Responder) -> Non
         role = {"ocsp_servers_override": [broken, responder.url]}
         assert await logs_in(await node_with(responder, **role))
         assert not await logs_in(await node_with(responder, **role, ocsp_query_all_servers=True))
+
+
+async def test_without_an_override_the_server_in_the_certificate_is_asked(responder: Responder) -> None:
+    node = await node_with(responder, ocsp_servers_override="")
+    assert not await logs_in(node), "this certificate names no server"
+    access = x509.AccessDescription(
+        x509.AuthorityInformationAccessOID.OCSP, x509.UniformResourceIdentifier(responder.url)
+    )
+    client = CA.issue(more=[x509.AuthorityInformationAccess([access])])
+    responder.set(response(client), client)
+    await node.token_by("auth/cert/login", token="", certificates=client.chain)
+    responder.set(response(client, revoked=x509.ReasonFlags.key_compromise), client)
+    with pytest.raises(Unauthenticated):
+        await node.token_by("auth/cert/login", token="", certificates=client.chain)

@@ -6,16 +6,15 @@ from pathlib import Path
 from typing import Any
 
 import jwt
-import msgspec
 import pytest
 from support.answering import Asked, answering
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.issuer import Issuer
-from support.stored_state import findings, store_in_mount
+from support.stored_state import findings
 
 from holdfast.auth.common import kubernetes_pod
-from holdfast.auth.kubernetes import KubernetesMethod, Role
+from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -27,6 +26,9 @@ SIGNER = Issuer()
 
 def api_server(request: Asked) -> tuple[int, bytes]:
     """Authenticate every token as the service account in its sub claim."""
+    if request.path == "/api/v1/namespaces/shop/serviceaccounts/web":
+        keys = [f"vault.hashicorp.com/alias-metadata-{key}" for key in ("cost-center", "role", ":imported")]
+        return 200, json.dumps({"metadata": {"annotations": dict.fromkeys([*keys, "other"], "x")}}).encode()
     if request.method == "GET":
         name = request.path.removeprefix("/api/v1/namespaces/")
         return (200, json.dumps({"metadata": {"labels": LABELS[name]}}).encode()) if name in LABELS else (403, b"{}")
@@ -79,11 +81,6 @@ async def test_a_role_for_every_pod_is_accepted_with_a_warning_and_reported(host
 @pytest.mark.parametrize(
     "data",
     [
-        {NAMES: "Web"},
-        {NAMES: "shop:web"},
-        {NAMES: "web-?"},
-        {NAMESPACES: "a.b"},
-        {NAMESPACES: "{{identity.entity.name}}"},
         {NAMESPACES: ""},
         {SELECTOR: "matchLabels: {enabled: true}"},
         {SELECTOR: "matchLabels: {tier: null}"},
@@ -98,14 +95,29 @@ async def test_a_pattern_that_cannot_work_is_rejected(host: str, data: dict[str,
     assert caught.value.field in data
 
 
-async def test_a_stored_role_with_such_a_pattern_still_works_and_is_reported(host: str) -> None:
+@pytest.mark.parametrize("pattern", ["Db", "shop:db", "d?", "{{identity.entity.name}}"])
+async def test_a_pattern_that_can_never_match_is_accepted_and_reported(host: str, pattern: str) -> None:
     node = await node_with(host)
-    role = Role(bound_service_account_names=("Db", "web"), bound_service_account_namespaces=("shop",))
-    await store_in_mount(node, "auth/kubernetes/", "roles/web", msgspec.msgpack.encode(role))
+    (warning,) = await write_role(node, {NAMES: f"{pattern},web", NAMESPACES: "shop"})
+    assert "never match" in warning
     await log_in(node, "shop:web")
     with pytest.raises(Unauthenticated):
         await log_in(node, "shop:db")
-    assert await findings(node) == [("auth/kubernetes/role/web", "fail")]
+    assert await findings(node) == [("auth/kubernetes/role/web", "warn")]
+
+
+async def test_annotations_become_alias_metadata_but_replace_none(host: str) -> None:
+    node = await node_with(host)
+    await node.ask(
+        "update", "auth/kubernetes/config", {"kubernetes_host": host, "use_annotations_as_alias_metadata": True}
+    )
+    await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
+    auth = await log_in(node, "shop:web")
+    (alias,) = (await node.ask("read", f"identity/entity/id/{auth['entity_id']}"))["aliases"]
+    assert {key: value for key, value in alias["metadata"].items() if not key.startswith("service_account_")} == {
+        "cost-center": "x",
+        "role": "web",
+    }
 
 
 async def test_a_selector_accepts_further_namespaces_and_applies_to_renewals(host: str) -> None:

@@ -1,10 +1,9 @@
-"""Vault's parameters that limit a login or its token take effect, and patterns that cannot match are rejected."""
+"""Vault's parameters that limit a login or its token take effect, and patterns that cannot match are reported."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-import msgspec
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -16,13 +15,14 @@ from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.issuer import issuer
 from support.samples import KEYTAB
-from support.stored_state import findings, store_in_mount
+from support.stored_state import findings
 
 from holdfast.auth import github, kerberos
-from holdfast.auth.cert import CertMethod, bindings
+from holdfast.auth.cert import CertMethod
 from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI
+from holdfast.common import insecure
 from holdfast.core.plugin import Engine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
@@ -126,13 +126,17 @@ async def test_a_required_extension_can_be_given_in_hexadecimal() -> None:
         ("allowed_metadata_extensions", "1-2-3"),
     ],
 )
-async def test_a_certificate_pattern_that_can_never_match_is_rejected_and_reported(name: str, pattern: str) -> None:
+async def test_a_certificate_pattern_that_can_never_match_is_reported(
+    name: str, pattern: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     node = await node_with(CertMethod())
-    with pytest.raises(InvalidArgument, match=name):
-        await node.ask("update", "auth/m/certs/web", {"certificate": AUTHORITY.pem, name: pattern})
-    role = bindings.Role(certificate=AUTHORITY.pem, **{name: (pattern,)})
-    await store_in_mount(node, "auth/m/", "roles/web", msgspec.msgpack.encode(role))
+    role = {"certificate": AUTHORITY.pem, name: pattern}
+    assert (await node.core.handle(node.request("update", "auth/m/certs/web", role))).warnings
     assert (await node.ask("read", "auth/m/certs/web"))[name] == [pattern]
+    assert await findings(node) == [("auth/m/certs/web", "warn")]
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    with pytest.raises(InvalidArgument, match=name):
+        await node.ask("update", "auth/m/certs/web", role)
     assert await findings(node) == [("auth/m/certs/web", "fail")]
 
 
@@ -166,11 +170,12 @@ async def test_max_age_is_sent_to_the_provider_and_checked(age_s: int | None, ac
         {"max_age": 60},
     ],
 )
-async def test_a_jwt_role_restriction_that_cannot_work_is_rejected(data: dict[str, Any]) -> None:
+async def test_a_jwt_role_restriction_that_cannot_work_is_reported(data: dict[str, Any]) -> None:
     node = await node_with(OidcMethod())
-    with pytest.raises(InvalidArgument) as caught:
-        await node.ask("update", "auth/m/role/ci", {"user_claim": "sub", "bound_audiences": "us", **data})
-    assert caught.value.field in data
+    role = {"user_claim": "sub", "bound_audiences": "us", **data}
+    (warning,) = (await node.core.handle(node.request("update", "auth/m/role/ci", role))).warnings
+    assert next(iter(data)) in warning
+    assert await findings(node) == [("auth/m/role/ci", "warn")]
 
 
 async def test_a_wildcard_in_a_claim_that_is_compared_exactly_causes_a_warning() -> None:

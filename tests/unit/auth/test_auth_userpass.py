@@ -1,6 +1,7 @@
 """Users without a password: made as Vault's `write auth/userpass/users/NAME policies=…` is typed, and of no use to
 anybody until a password is set. Records that are damaged."""
 
+import bcrypt
 import pytest
 from support.core_node import CoreNode
 
@@ -35,3 +36,15 @@ async def test_a_damaged_record_is_corruption_however_it_is_damaged(record: byte
     await node.consensus.propose(txn.batch(), timeout_s=1)
     with pytest.raises(Corruption, match="does not parse"):
         await node.ask("read", "auth/userpass/users/alice")
+
+
+@pytest.mark.parametrize("path", ["users/ada", "users/ada/password"])
+async def test_password_hash_replaces_the_password(path: str) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    await node.ask("update", "auth/userpass/users/ada", {"password": "old password"})
+    hashed = bcrypt.hashpw(b"new password", bcrypt.gensalt(4)).decode()
+    await node.ask("update", f"auth/userpass/{path}", {"password_hash": hashed})
+    with pytest.raises(Unauthenticated):
+        await node.auth("auth/userpass/login/ada", {"password": "old password"}, token="")
+    await node.auth("auth/userpass/login/ada", {"password": "new password"}, token="")

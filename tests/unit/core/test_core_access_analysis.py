@@ -141,7 +141,7 @@ async def test_the_roles_of_every_built_in_auth_method_are_examined() -> None:
                 type_
             )
         roles = {
-            "auth/approle/role/web": {"token_policies": "app"},
+            "auth/approle/role/web": {"token_policies": "App"},
             "auth/github/map/teams/dev": {"value": "app"},
             "auth/kubernetes/role/web": {
                 "token_policies": "app",

@@ -90,8 +90,8 @@ async def test_a_rejected_parameter_is_rejected_in_a_namespace_and_from_a_cached
     await node.ask("update", "team/sys/auth/people", {"type": "userpass"})
     for _ in range(3):
         await lenient(node, "update", "team/auth/people/users/amy", {"password": "long-password"})
-        with pytest.raises(InvalidArgument, match="does not support password_hash") as caught:
-            await lenient(node, "update", "team/auth/people/users/amy", {"password_hash": "amy"})
+        with pytest.raises(InvalidArgument, match="does not support token_strictly_bind_ip") as caught:
+            await lenient(node, "update", "team/auth/people/users/amy", {"token_strictly_bind_ip": "amy"})
         assert "amy" not in str(caught.value)
 
 

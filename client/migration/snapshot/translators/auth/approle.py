@@ -19,8 +19,9 @@ def translate(scope: Scope) -> Iterator[Step]:
     """Yield the roles, each followed by its secret IDs."""
     for name in scope.records.names("role/"):
         with scope.translating(ROLE, name, restriction=True):
-            fields = copy_token_parameters(Fields(scope.records.json(f"role/{name}")))
+            fields = copy_token_parameters(Fields(scope.records.json(f"role/{name}")), ("policies", "period"))
             key, prefix = fields.take("hmac_key"), fields.take("secret_id_prefix") or "secret_id/"
+            fields.parameters["local_secret_ids"] = prefix != "secret_id/"
             folder = f"{prefix}{hmac.digest(key.encode(), name.encode(), 'sha256').hex()}/"
             secret_ids = scope.records.under(folder)
             secret_ids.claim_all()
@@ -31,8 +32,6 @@ def translate(scope: Scope) -> Iterator[Step]:
                 yield from scope.batches(
                     _SECRET_ID, f"import/secret-ids/{name}", "secret_ids", items, data={"hmac_key": key}
                 )
-                if prefix != "secret_id/":
-                    scope.note(ROLE, name, "local_secret_ids is not supported: the secret IDs are stored with the role")
     scope.records.ignore("salt", "role_id/", "accessor/", "accessor_local/")
 
 

@@ -22,7 +22,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _config(fields: Fields) -> None:
     fields.copy("disable_binding", "enable_identity_alias_metadata")
-    fields.ignore("ocsp_cache_size", "role_cache_size", "enable_metadata_on_failures")
+    fields.copy("ocsp_cache_size", "role_cache_size", "enable_metadata_on_failures")
 
 
 def _role(fields: Fields) -> None:
@@ -44,4 +44,6 @@ def _role(fields: Fields) -> None:
         ocsp_fail_open="OcspFailOpen",
         ocsp_query_all_servers="OcspQueryAllServers",
     )
-    fields.seconds(ocsp_this_update_max_age="OcspThisUpdateMaxAge").ignore("Name", "OcspMaxRetries")
+    fields.seconds(ocsp_this_update_max_age="OcspThisUpdateMaxAge").copy(ocsp_max_retries="OcspMaxRetries").ignore(
+        "Name"
+    )

@@ -6,7 +6,7 @@ prerequisite fails, the translator stops, so the method stays mounted but accept
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -30,6 +30,8 @@ _LEGACY_NAMES = {
     "token_explicit_max_ttl": ("explicit_max_ttl",),
 }
 """The token parameters, each with the fields from before Vault 1.2 that apply if it is not set."""
+
+_DEPRECATED = ("policies", "bound_cidrs", "num_uses", "ttl", "max_ttl", "period")
 
 
 class _MissingPrerequisite(Exception):
@@ -87,7 +89,7 @@ def translate_roles(
     """Yield a step for each role or user under `prefix`. convert: handles all but the token parameters."""
     for name in scope.records.names(prefix):
         with scope.translating(kind, name, restriction=True):
-            fields = copy_token_parameters(Fields(scope.records.json(prefix + name)))
+            fields = copy_token_parameters(Fields(scope.records.json(prefix + name)), _DEPRECATED)
             convert(fields)
             if name != name.lower():
                 scope.note(kind, name, "skipped, because Vault looks names up in lower case and never finds it")
@@ -95,12 +97,15 @@ def translate_roles(
             yield scope.step(kind, name, path + name, fields.finish(), restriction=True, concurrent=True)
 
 
-def copy_token_parameters(fields: Fields) -> Fields:
-    """Copy the `token_*` parameters that are set."""
+def copy_token_parameters(fields: Fields, deprecated: Container[str] = ()) -> Fields:
+    """Copy the `token_*` parameters that are set. deprecated: the older names that the API path accepts."""
     for parameter, legacy_names in _LEGACY_NAMES.items():
         values = [fields.take(name) for name in (parameter, *legacy_names)]
         if value := next(filter(None, values), None):
             fields.parameters[parameter] = to_seconds(value) if parameter.endswith(("ttl", "period")) else value
+            if any(values[1:]) and legacy_names[0] in deprecated:  # a read then returns both names
+                fields.parameters[legacy_names[0]] = fields.parameters[parameter]
+    fields.copy_if_set("alias_metadata")
     if token_type := fields.take("token_type"):
         fields.parameters["token_type"] = _TOKEN_TYPES[token_type] if isinstance(token_type, int) else token_type
     return fields

@@ -22,7 +22,6 @@ GROUP_PREFIXES = {"ldap": "group/", "github": "struct/map/teams/"}
 """Where the methods with renewable tokens store the policies of groups."""
 
 _MAPPING = "policy mapping"
-_RADIUS_TIMEOUT_S_MAX = 10
 
 
 def translate_ldap(scope: Scope) -> Iterator[Step]:
@@ -94,8 +93,7 @@ def _kerberos_config(fields: Fields) -> None:
 
 def _radius_config(fields: Fields) -> None:
     copy_token_parameters(fields).copy("host", "port", "secret", "nas_port", "nas_identifier")
-    fields.copy("unregistered_user_policies").ignore("dial_timeout")
-    fields.convert(lambda seconds: min(seconds, _RADIUS_TIMEOUT_S_MAX) or None, "read_timeout")
+    fields.copy("unregistered_user_policies", "dial_timeout", "read_timeout")
 
 
 def _github_config(fields: Fields) -> None:

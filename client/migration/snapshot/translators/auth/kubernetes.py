@@ -17,7 +17,9 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _config(fields: Fields) -> None:
     fields.copy_if_set(kubernetes_host="host", kubernetes_ca_cert="ca_cert")
-    fields.copy_if_set("token_reviewer_jwt", "pem_keys", "issuer", "disable_local_ca_jwt")
+    fields.copy_if_set(
+        "token_reviewer_jwt", "pem_keys", "issuer", "disable_local_ca_jwt", "use_annotations_as_alias_metadata"
+    )
     fields.parameters["disable_iss_validation"] = bool(fields.take("disable_iss_validation"))  # the default is true
 
 
