@@ -1,0 +1,36 @@
+"""A read returns what was written, as in Vault, for the parameters in Vault's OpenAPI document."""
+
+import random
+
+import pytest
+from support.differential import Servers
+from support.differential.read_back import FOLDER, compare_read_back, load_cases, parse_cases, stored_objects
+
+MOUNTS = sorted(path.stem for path in FOLDER.glob("*.yaml"))
+
+
+def compare(servers: Servers, name: str, draw: random.Random | None) -> None:
+    with load_cases(name) as cases, servers.compare("read-back", *cases.known) as api:
+        assert compare_read_back(api, cases, draw=draw) > 0
+
+
+@pytest.mark.parametrize("name", MOUNTS)
+def test_some_parameters_read_back_as_in_vault(servers: Servers, name: str) -> None:
+    compare(servers, name, random.Random(name))
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("name", MOUNTS)
+def test_all_parameters_read_back_as_in_vault(servers: Servers, name: str) -> None:
+    compare(servers, name, None)
+
+
+def test_every_stored_object_is_compared_or_listed_as_uncovered(servers: Servers) -> None:
+    files = [parse_cases(name) for name in MOUNTS]
+    with servers.compare("read-back") as api:
+        uncovered = {path for path in stored_objects(api) if not any(cases.of(path) for cases in files)}
+    lines = (FOLDER / "uncovered.txt").read_text().splitlines()
+    listed = {line for line in lines if line and not line.startswith("#")}
+    assert not uncovered - listed, f"cover these in a YAML file of {FOLDER}: {' '.join(sorted(uncovered - listed))}"
+    assert not listed - uncovered, f"remove these from uncovered.txt: {' '.join(sorted(listed - uncovered))}"
