@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
+from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.common.rejections import LoginRejected
@@ -207,9 +207,7 @@ def _ocsp_servers_of(certificate: x509.Certificate) -> Sequence[str]:
         accesses = certificate.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
     except x509.ExtensionNotFound:
         return ()
-    places = [
-        item.access_location for item in accesses if item.access_method == x509.AuthorityInformationAccessOID.OCSP
-    ]
+    places = [item.access_location for item in accesses if item.access_method == AuthorityInformationAccessOID.OCSP]
     return [place.value for place in places if isinstance(place, x509.UniformResourceIdentifier)][:SERVERS_MAX]
 
 
