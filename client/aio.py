@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, cast
 
 from grpc import aio
 
@@ -54,8 +54,8 @@ class AsyncClient(ClientBase):
         self._clock = clock
         self._sleep = sleep
         self._credentials = credentials(self._state.config)
-        self._channels: dict[str, aio.Channel] = {}
-        self._methods: dict[tuple[str, str], aio.UnaryUnaryMultiCallable[Any, Any]] = {}
+        self._channels: dict[tuple[str, bool], aio.Channel] = {}
+        self._methods: dict[tuple[str, bool, str], aio.UnaryUnaryMultiCallable[Any, Any]] = {}
         self._closed = False
         self._loop: asyncio.AbstractEventLoop | None = None
         settings = self._state.config
@@ -166,7 +166,7 @@ class AsyncClient(ClientBase):
 
     def _method(self, address: str, call: Call[Any]) -> aio.UnaryUnaryMultiCallable[Any, Any]:
         self._check_loop()
-        key = (address, call.method)
+        key = (address, address in self._state.http1_addresses, call.method)
         if key not in self._methods:
             self._methods[key] = self._connect(address).unary_unary(
                 call.method,
@@ -185,14 +185,18 @@ class AsyncClient(ClientBase):
     def _connect(self, address: str) -> aio.Channel:
         if self._closed:
             raise RuntimeError("this client is closed; create a new one")
-        if address not in self._channels:
-            config = self._state.config
-            self._channels[address] = (
-                aio.secure_channel(address, self._credentials, options(config, address))
-                if config.uses_tls(address)
-                else aio.insecure_channel(address, options(config, address))
-            )
-        return self._channels[address]
+        config, uses_http1 = self._state.config, address in self._state.http1_addresses
+        key = address, uses_http1
+        if key not in self._channels:
+            if uses_http1:
+                from holdfast.client.web_channel_aio import AsyncWebChannel
+
+                self._channels[key] = cast("aio.Channel", AsyncWebChannel(config, address))
+            elif config.uses_tls(address):
+                self._channels[key] = aio.secure_channel(address, self._credentials, options(config, address))
+            else:
+                self._channels[key] = aio.insecure_channel(address, options(config, address))
+        return self._channels[key]
 
 
 class _HedgedRead:

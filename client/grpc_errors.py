@@ -21,7 +21,10 @@ from holdfast.proto.errors import HoldfastError
 
 __all__ = ["Failure", "LocalError", "RpcFailure", "TlsFailed", "translate"]
 
-_DETAILS_KEY = "grpc-status-details-bin"
+DETAILS_KEY = "grpc-status-details-bin"
+
+HTTP_STATUS_KEY = "holdfast-http-status"
+"""The trailer in which `web_channel.py` reports the status of a response that is not gRPC-Web."""
 
 
 @dataclass(frozen=True)
@@ -79,11 +82,25 @@ _NOT_GRPC = (
 """Phrases with which gRPC reports an HTTP server or proxy that does not pass gRPC on."""
 
 
+_REJECTS_GRPC = ("header with status: 505", "header with status: 464")
+"""How a node, and AWS's load balancer, reject a call that would reach the node over HTTP/1, without executing it."""
+
+
+def needs_http1(failure: RpcFailure) -> bool:
+    """Return whether a call had no effect because a proxy does not pass gRPC on."""
+    words = (failure.details() or "").lower()
+    not_sent = any(phrase in words for phrase in (*_NOT_CONNECTED, *_REJECTS_GRPC))
+    return not_sent and any(phrase in words for phrase in _NOT_GRPC) and _from_details(failure) is None
+
+
 def translate(failure: RpcFailure, address: str) -> Failure:
     """Classify the gRPC error of a call to `address`."""
     detailed = _from_details(failure)
     if detailed is not None:
         return detailed
+    for key, value in failure.trailing_metadata() or ():
+        if key == HTTP_STATUS_KEY:
+            return _from_http_status(int(value), address)
     code, text = failure.code(), " ".join((failure.details() or "").split())
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
         error = errors.Unavailable(
@@ -115,11 +132,26 @@ def translate(failure: RpcFailure, address: str) -> Failure:
     return Failure(error, may_have_acted=True)
 
 
+def _from_http_status(status: int, address: str) -> Failure:
+    """Classify the response of a proxy, or of a server that is not a current node, to a gRPC-Web call."""
+    if status == 413:
+        message = f"the proxy at {address} rejects a request of this size: raise its limit, or connect to a node."
+        return Failure(errors.InvalidArgument(message), may_have_acted=False)
+    if status in (502, 503, 504):
+        advice = "The proxy cannot reach a node, or the node did not respond in time."
+    elif status == 505:
+        advice = "Nodes before 0.4.0 need HTTP/2 from end to end: upgrade them, or connect to a node directly."
+    else:
+        advice = "Check that it leads to a Holdfast node for every path, and has the right scheme, https:// or http://."
+    error = errors.Unavailable(f"{address} responded with HTTP status {status}. {advice}", details={"address": address})
+    return Failure(error, may_have_acted=not (300 <= status < 500 or status == 505))
+
+
 def _from_details(failure: RpcFailure) -> Failure | None:
     """Return the error that a node sent as google.rpc details, or None if there are no such details."""
     status = status_pb2.Status()
     for key, value in failure.trailing_metadata() or ():
-        if key == _DETAILS_KEY and isinstance(value, bytes):
+        if key == DETAILS_KEY and isinstance(value, bytes):
             try:
                 status.ParseFromString(value)
             except DecodeError:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, Self
 
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig, checked_token
-from holdfast.client.grpc_errors import RpcFailure, translate
+from holdfast.client.grpc_errors import RpcFailure, needs_http1, translate
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession
 from holdfast.proto.errors import HoldfastError
 
@@ -150,6 +150,8 @@ class ClientState:
         self._lost = 0
         self._common = self._common_metadata()
         self.hedging = Hedging()
+        self.http1_addresses: set[str] = set()
+        """The addresses whose proxy does not pass gRPC on. Calls to them use gRPC-Web."""
 
     def __repr__(self) -> str:
         return f"ClientState({self.config!r})"
@@ -239,6 +241,7 @@ class CallSession:
         self._retries = retries
         self._request_id = request_id
         self._address = ""
+        self._uses_http1 = False
         self._tried: dict[str, str] = {}  # address -> error reason
 
     def attempt(self, now: float) -> Attempt:
@@ -249,6 +252,7 @@ class CallSession:
             self._add_tried_nodes(error)
             raise
         self._address = slot.address
+        self._uses_http1 = slot.address in self._state.http1_addresses
         self._tried.setdefault(slot.address, "")
         metadata = self._state.common_metadata
         forgotten = self._call.effect is not Effect.WRITE and slot.age_ms > REQUEST_AGE_S_MAX * 1000
@@ -281,6 +285,9 @@ class CallSession:
 
         The error's `details["asked"]` lists the nodes that were tried, in order, with each one's reason if they differ.
         """
+        if not self._uses_http1 and needs_http1(failure):
+            self._state.http1_addresses.add(self._address)
+            return 0.0  # the same attempt again, which is not a retry
         translated = translate(failure, self._address)
         self._tried[self._address] = translated.error.reason
         try:

@@ -62,8 +62,8 @@ class Client(ClientBase):
         self._sleep = sleep
         self._credentials = credentials(self._state.config)
         self._lock = threading.Lock()
-        self._channels: dict[str, grpc.Channel] = {}
-        self._methods: dict[tuple[str, str], grpc.UnaryUnaryMultiCallable[Any, Any]] = {}
+        self._channels: dict[tuple[str, bool], grpc.Channel] = {}
+        self._methods: dict[tuple[str, bool, str], grpc.UnaryUnaryMultiCallable[Any, Any]] = {}
         self._closed = False
         self.kv = Kv(self._execute, self._watch)
         self.logical = Logical(self._execute)
@@ -203,7 +203,7 @@ class Client(ClientBase):
         )(call.request, metadata=attempt.metadata, wait_for_ready=False)
 
     def _method(self, address: str, call: Call[Any]) -> grpc.UnaryUnaryMultiCallable[Any, Any]:
-        key = (address, call.method)
+        key = (address, address in self._state.http1_addresses, call.method)
         with self._lock:
             channel = self._connect(address)
             if key not in self._methods:
@@ -222,11 +222,15 @@ class Client(ClientBase):
         """Return the channel to an address. The caller must hold the lock."""
         if self._closed:
             raise RuntimeError("this client is closed; create a new one")
-        if address not in self._channels:
-            config = self._state.config
-            self._channels[address] = (
-                grpc.secure_channel(address, self._credentials, options(config, address))
-                if config.uses_tls(address)
-                else grpc.insecure_channel(address, options(config, address))
-            )
-        return self._channels[address]
+        config, uses_http1 = self._state.config, address in self._state.http1_addresses
+        key = address, uses_http1
+        if key not in self._channels:
+            if uses_http1:
+                from holdfast.client.web_channel import WebChannel
+
+                self._channels[key] = cast("grpc.Channel", WebChannel(config, address))
+            elif config.uses_tls(address):
+                self._channels[key] = grpc.secure_channel(address, self._credentials, options(config, address))
+            else:
+                self._channels[key] = grpc.insecure_channel(address, options(config, address))
+        return self._channels[key]

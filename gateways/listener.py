@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 from holdfast.core.http_settings import DEFAULT_SETTINGS, HttpSettings
@@ -12,6 +13,7 @@ from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.azure.requests import is_azure_path
 from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, VAULT_MODE
 from holdfast.gateways.common.limits import STALL_S
+from holdfast.gateways.grpc.web import is_grpc_web, serve_grpc_web
 from holdfast.gateways.http import tls
 from holdfast.gateways.http.exchange import send_error
 from holdfast.gateways.http.server import ConnectionLimit, Server
@@ -29,7 +31,7 @@ FLUSH_S = 0.5
 class Gateways:
     """Dispatches each request to the gateway of its protocol, or serves the OIDC login page.
 
-    grpc: for the gRPC content type. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
+    grpc: for gRPC and gRPC-Web. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
         requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, if it is enabled.
     get_settings: returns the cluster's settings for CORS and audited headers.
     is_vault_mode: returns whether the cluster is in Vault mode.
@@ -81,8 +83,11 @@ class Gateways:
             else:
                 await self._vault(scope, receive, send)
             return
-        if (b"content-type", b"application/grpc") in scope["headers"] or is_grpc(scope):
+        if (b"content-type", b"application/grpc") in scope["headers"]:
             await self._grpc(scope, receive, send)
+            return
+        if is_grpc(scope):
+            await (partial(serve_grpc_web, self._grpc) if is_grpc_web(scope) else self._grpc)(scope, receive, send)
             return
         if is_login_page(scope):
             await serve_login_page(scope, receive, send)

@@ -6,7 +6,6 @@ Writes are idempotent, as in the client: all attempts carry the same request ID.
 
 from __future__ import annotations
 
-import codecs
 import http.client
 import os
 import secrets
@@ -16,16 +15,14 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.config import ClientConfig
-from holdfast.client.local_errors import LocalError
+from holdfast.client.http_tls import tls_context
 from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.client.session import RequestIds
 from holdfast.common.clock import elapsed_s
 from holdfast.common.http import Connection, TimedOut, UntrustedCertificate, translate
-from holdfast.common.tls import client_context
 
 WHOLE_BYTES_MAX = 8 * 1024 * 1024
 """Responses up to this size are buffered. Larger ones, and those of unknown size, are streamed."""
@@ -101,9 +98,7 @@ class Nodes:
         self._name = config.tls_server_name
         self._patience_s = min(config.timeout_s, REQUEST_AGE_S_MAX)
         self._silence_s = config.attempt_timeout_s
-        self._tls = _tls(config)
-        if not verify:
-            self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE
+        self._tls = tls_context(config, verify=verify)
         self._clock = clock
         self._sleep = sleep
         self._first = 0
@@ -243,21 +238,3 @@ def _reason(problem: Exception) -> str:
     if isinstance(error, UntrustedCertificate):
         return f"has a certificate that is not trusted ({error}): set ca_cert to the cluster's CA"
     return "does not respond" if isinstance(error, TimedOut) else f"cannot be reached ({error})"
-
-
-def _tls(config: ClientConfig) -> ssl.SSLContext:
-    try:
-        data = (config.ca_data or None) if config.ca_file is None else _text(config.ca_file)
-        context = client_context(cadata=data)
-        if config.client_cert_file is not None:
-            context.load_cert_chain(config.client_cert_file, config.client_key_file)
-    except (OSError, ValueError) as problem:
-        raise LocalError(
-            f"the TLS files for the nodes cannot be used: {getattr(problem, 'strerror', None) or 'invalid PEM'}.",
-            field="tls",
-        ) from None
-    return context
-
-
-def _text(path: Path) -> str:
-    return path.read_bytes().removeprefix(codecs.BOM_UTF8).decode()

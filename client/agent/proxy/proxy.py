@@ -82,6 +82,10 @@ class Proxy:
             "true"
         ]:
             return refusal(412, 'missing "X-Vault-Request" header')
+        if any(
+            name.lower() == "content-type" and value.startswith("application/grpc") for name, value in request.headers
+        ):
+            return refusal(421, "the agent does not proxy gRPC: connect to a node")  # it would bypass the token rules
         return self._forward(self._with_token(self._prefix_namespace(request)))
 
     def reload(self) -> None:

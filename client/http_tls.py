@@ -1,0 +1,29 @@
+"""The TLS context for the client's connections that do not use gRPC."""
+
+from __future__ import annotations
+
+import codecs
+import ssl
+
+from holdfast.client.config import ClientConfig
+from holdfast.client.local_errors import LocalError
+from holdfast.common.tls import client_context
+
+
+def tls_context(config: ClientConfig, *, verify: bool = True) -> ssl.SSLContext:
+    """Load the CA and the client certificate of a configuration. Raises LocalError."""
+    try:
+        data = config.ca_data
+        if config.ca_file is not None:
+            data = config.ca_file.read_bytes().removeprefix(codecs.BOM_UTF8).decode()
+        context = client_context(cadata=data if data or config.ca_file else None)
+        if config.client_cert_file is not None:
+            context.load_cert_chain(config.client_cert_file, config.client_key_file)
+    except (OSError, ValueError) as problem:
+        raise LocalError(
+            f"the TLS files for the nodes cannot be used: {getattr(problem, 'strerror', None) or 'invalid PEM'}.",
+            field="tls",
+        ) from None
+    if not verify:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
