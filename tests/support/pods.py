@@ -235,7 +235,8 @@ def _writable(folder: Path, group: int) -> Path:
 
 
 def _environment(pod: Pod) -> list[str]:
-    values = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin"}
+    # gRPC's own resolver merges the lines of /etc/hosts that share a name, so one pod's name would lead to all pods.
+    values = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin", "GRPC_DNS_RESOLVER": "native"}
     for variable in pod.container["env"]:
         if "valueFrom" in variable:
             assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
