@@ -13,6 +13,7 @@ from typing import Protocol
 
 import structlog
 
+from holdfast.core.audit.device_options import LineOptions
 from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -31,7 +32,7 @@ class AuditDevice(Protocol):
     """A destination for encoded audit entries.
 
     A device that can batch also has a `record_all` method, which stores all given entries or none. It may be None while
-    batching is unavailable.
+    batching is unavailable. A device may also have `line_options`.
     """
 
     @property
@@ -78,6 +79,7 @@ class _Lane:
 
     def __init__(self, device: AuditDevice, deadline_s: float, on_failure: FailureListener | None) -> None:
         self._device = device
+        self.line_options: LineOptions = getattr(device, "line_options", LineOptions())
         self._deadline_s = deadline_s
         self._on_failure = on_failure
         self._failing = False
@@ -118,7 +120,7 @@ class _Lane:
         taken = False
         try:
             async with asyncio.timeout(self._deadline_s):
-                await record_all(entries)
+                await record_all(self.line_options.apply(entries))
             taken = True
             if self._failing:
                 self._failing = False
@@ -169,6 +171,8 @@ class AuditBroker:
             raise ValueError("two audit devices have the same name")
         self._lanes = tuple(_Lane(device, deadline_s, on_failure) for device in devices)
         self._on_outage = on_outage
+        self.shows_accessors = any(lane.line_options.shows_accessors for lane in self._lanes)
+        """Whether any device records accessors in plaintext."""
 
     async def current(self, txn: Transaction) -> AuditBroker:  # noqa: ARG002  (AuditSource's form)
         """Return this broker itself: as an `AuditSource` it always provides the same audit devices."""

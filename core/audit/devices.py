@@ -72,6 +72,7 @@ class _Enabled:
         self._pending_ends: set[asyncio.Task[None]] = set()
         self._path = path
         self.device = device
+        self.line_options = device.line_options
         self._kind = kind
         self._mac = mac
         self._node_id = node_id

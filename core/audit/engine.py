@@ -8,16 +8,18 @@ from typing import Any
 from uuid import UUID
 
 from holdfast.core.audit import table
+from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.devices import AuditDevices, chain_key, enabled_devices
 from holdfast.core.audit.hashing import AUDIT_PREFIX, SALT_BYTES_MAX, Hasher, split_key
 from holdfast.core.audit.table import Device
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.audit_device import chain_mac
-from holdfast.core.plugin.fields import Field, Text
+from holdfast.core.plugin.fields import Boolean, Field, Text
 from holdfast.core.plugin.forms import Objects, Options
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
+from holdfast.storage.feature_level import FeatureLevel
 
 VERIFY_MAX = 1000
 """The maximum number of lines in one verify request."""
@@ -27,6 +29,11 @@ DEVICE_FIELDS: Mapping[str, Field] = {
     "type": Text("Type of the audit device. Defaults to its path."),
     "description": Text("Human-readable description of the audit device."),
     "options": Options("Options of the audit device."),
+}
+
+_ENABLE_FIELDS = {
+    **DEVICE_FIELDS,
+    "local": Boolean("Has no effect, because each cluster has its own audit devices. Vault mode returns it."),
 }
 
 
@@ -72,7 +79,7 @@ class AuditEngine:
                 "{device}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self._enable, "Enable an audit device.", DEVICE_FIELDS, asks_outside=True
+                        self._enable, "Enable an audit device.", _ENABLE_FIELDS, asks_outside=True
                     ),
                     Operation.DELETE: OperationSpec(self._disable, "Disable an audit device."),
                 },
@@ -89,7 +96,7 @@ class AuditEngine:
             "device/{device}": OperationSpec(
                 self._import,
                 "Enable an audit device unless its path is in use.",
-                DEVICE_FIELDS,
+                _ENABLE_FIELDS,
                 asks_outside=True,
                 imports=True,
             ),
@@ -115,15 +122,18 @@ class AuditEngine:
     async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
         if f"{ctx.fields['device']}/" in await self._enabled(view):
             return Response()  # the import is resumed, or the operator has enabled a replacement
-        return await self._enable(ctx, view)
+        return await self._enable(ctx, view, is_import=True)
 
-    async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+    async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:
         devices, declared = await self._enabled(view), self._devices.declared
         return Response(
-            data={path: _to_response(path, devices[path], is_declared=path in declared) for path in sorted(devices)}
+            data={
+                path: _to_response(path, devices[path], is_declared=path in declared, like_vault=ctx.like_vault)
+                for path in sorted(devices)
+            }
         )
 
-    async def _enable(self, ctx: HandlerContext, view: StorageView) -> Response:
+    async def _enable(self, ctx: HandlerContext, view: StorageView, *, is_import: bool = False) -> Response:
         path = ctx.fields["device"] + "/"
         device = table.new_device(
             self._devices.types,
@@ -132,7 +142,10 @@ class AuditEngine:
             description=ctx.data["description"],
             uuid=str(UUID(bytes=ctx.random_bytes(16), version=4)),
             created=rfc3339(ctx.now),
+            local=bool(ctx.data["local"]),
+            like_vault=ctx.like_vault or is_import,
         )
+        check_feature_level(device, await view.feature_level())
         if path in self._devices.declared:
             raise AlreadyExists("the node's configuration declares an audit device at this path: choose another path")
         devices = table.decode(await view.get(table.TABLE_NAME))
@@ -146,7 +159,8 @@ class AuditEngine:
         # requests.
         unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await view.get("key"))))
         view.put(table.TABLE_NAME, table.encode(devices | {path: device}))
-        return Response(warnings=untested_warnings(unresponsive))
+        ignored = [f"the device has no option {name}, so it is ignored" for name in device.ignored]
+        return Response(warnings=(*untested_warnings(unresponsive), *ignored))
 
     async def _disable(self, ctx: HandlerContext, view: StorageView) -> Response:
         devices = table.decode(await view.get(table.TABLE_NAME))
@@ -175,6 +189,12 @@ class AuditEngine:
         return Response(data={"hash": Hasher.load(await view.get("key")).hash(ctx.data["input"])})
 
 
+def check_feature_level(device: Device, level: FeatureLevel) -> None:
+    """Raise FailedPrecondition if a node of an earlier release would ignore an option of the device."""
+    if device.line_options != LineOptions():
+        level.require(FeatureLevel.V0_4, "hmac_accessor=false or elide_list_responses=true")
+
+
 def untested_warnings(nodes: Sequence[str]) -> tuple[str, ...]:
     """Return the warnings about the nodes that could not test a new device."""
     return tuple(
@@ -201,13 +221,16 @@ async def verify_lines(ctx: HandlerContext, view: StorageView) -> Response:
     )
 
 
-def _to_response(path: str, device: Device, *, is_declared: bool) -> Mapping[str, Any]:
+def _to_response(path: str, device: Device, *, is_declared: bool, like_vault: bool) -> Mapping[str, Any]:
+    options = dict(device.options if device.written is None else device.written)
+    if "path" in options and not like_vault:
+        options.setdefault("file_path", options.pop("path"))
     return {
         "type": device.type,
         "path": path,
         "description": device.description,
-        "options": device.options,
-        "local": True,
+        "options": options,
+        "local": device.local or is_declared or not like_vault,
         **({"declared": True} if is_declared else {"created_time": device.created}),
     }
 

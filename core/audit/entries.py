@@ -18,17 +18,32 @@ class AuditCaller(Redacted, frozen=True):
     """The caller as recorded in a request's entries, with the token and its accessor hashed.
 
     json: the encoded `auth` object. It is half of each line, so it is cached with the token.
+    in_request: in Vault mode, the encoded members of `request` that describe the caller.
     """
 
     token: str
     policies: tuple[str, ...]
     json: msgspec.Raw
+    in_request: bytes = b""
+
+
+class VaultFields(msgspec.Struct, frozen=True, eq=False):
+    """The parts of an entry in Vault mode that are cached with the authorization decision (`vault_format.py`)."""
+
+    operation: str
+    """The effective operation: `create` if the target of a write does not exist."""
+    mount: bytes
+    """The encoded members of `request` and `response` that describe the mount."""
+    policy_results: bytes
+    """The encoded value of `auth.policy_results` if the request is allowed."""
+    numbers: frozenset[str]
+    """The names of the integers that are not hashed."""
 
 
 def audit_caller(
     *,
     token: str = "",
-    accessor: str = "",
+    accessor: str | msgspec.Raw = "",
     display_name: str = "",
     policies: tuple[str, ...] = (),
     entity_id: str = "",
@@ -70,6 +85,11 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     response: the hashed response data.
     network_rule: the staged network rule that would have denied the request.
     effects: the effects that the request has besides that of its own path, as pairs of name and canonical path.
+    vault: None unless the entry has Vault's fields. The next four apply only then.
+    is_allowed: whether the request was authorized.
+    phrase: Vault's text for the error. It is written as `error`, and the reason code as `error_code`.
+    in_response: further encoded members of `response`.
+    wrap_ttl_s: the requested wrapping TTL.
     about: a cache of the encoded request part, which both entries of a request share.
     """
 
@@ -94,6 +114,11 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     warnings: int = 0
     network_rule: str = ""
     effects: tuple[tuple[str, str], ...] = ()
+    vault: VaultFields | None = None
+    is_allowed: bool = True
+    phrase: str = ""
+    in_response: bytes = b""
+    wrap_ttl_s: int = 0
     about: list[bytes] = []
 
     def encode(self) -> bytes:
@@ -104,10 +129,12 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
             return _ENCODER.encode(fields | {"event": self.operation, "data": self.data})
         if not self.about:
             address = msgspec.Raw(encode_address(self.remote_address))
-            self.about.append(_ENCODER.encode(_request_fields(self, self.request_id, self.path, address))[1:-1])
+            self.about.append(_encode_request(self, self.request_id, self.path, address))
         result = b""
         if kind == "response":
-            if type(self.response) is Hashed and not self.lease_id and self.wrap_info is None:
+            if self.vault is not None:
+                result = b',"response":%b' % _encode_vault_response(self, self.vault)
+            elif type(self.response) is Hashed and not self.lease_id and self.wrap_info is None:
                 result = b',"response":{"data":%b,"warnings":%d}' % (self.response, self.warnings)
             else:
                 result = b',"response":%b' % _ENCODER.encode(_response_fields(self))
@@ -115,6 +142,8 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
             result += b',"effects":%b' % _ENCODER.encode([{"name": name, "path": path} for name, path in self.effects])
         if self.network_rule or self.error:
             refusal = {"network_rule": self.network_rule, "error": self.error}
+            if self.vault is not None:
+                refusal |= {"error": self.phrase, "error_code": self.error}
             result += b"," + _ENCODER.encode({name: value for name, value in refusal.items() if value})[1:-1]
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
@@ -123,7 +152,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
 
         Audit entries that differ only in those three values reuse the template.
         """
-        return _ENCODER.encode(_request_fields(self, *[msgspec.Raw(_GAP)] * 3))[1:-1].split(_GAP)
+        return _encode_request(self, *[msgspec.Raw(_GAP)] * 3).split(_GAP)
 
     def __repr__(self) -> str:
         return f"<AuditEntry {self.type} request_id={self.request_id!r}>"
@@ -156,9 +185,10 @@ def encode_address(address: str) -> bytes:
     return b'%b,"remote_port":%d' % (_ENCODER.encode(host.strip("[]")), int(port))
 
 
-def _request_fields(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: _Text) -> dict[str, Any]:
+def _encode_request(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: _Text) -> bytes:
+    """Encode the members `node_id`, `auth` and `request`."""
     certificate = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
-    return {
+    fields: dict[str, Any] = {
         "node_id": entry.node_id,
         "auth": entry.caller.json,
         "request": {
@@ -173,6 +203,22 @@ def _request_fields(entry: AuditEntry, request_id: _Text, path: _Text, remote_ad
             **({"headers": entry.headers} if entry.headers else {}),
         },
     }
+    if (vault := entry.vault) is None:
+        return _ENCODER.encode(fields)[1:-1]
+    if entry.wrap_ttl_s:
+        fields["request"]["wrap_ttl"] = entry.wrap_ttl_s
+    results = vault.policy_results if entry.is_allowed else b'{"allowed":false}'
+    fields["auth"] = msgspec.Raw(b'%b,"policy_results":%b}' % (bytes(entry.caller.json)[:-1], results))
+    return b"".join((_ENCODER.encode(fields)[1:-2], entry.caller.in_request, vault.mount, b"}"))
+
+
+def _encode_vault_response(entry: AuditEntry, vault: VaultFields) -> bytes:
+    fields = _response_fields(entry)
+    del fields["warnings"]
+    if entry.response is None:
+        del fields["data"]
+    members = _ENCODER.encode(fields)[1:-1] + entry.in_response + vault.mount
+    return b"{%b}" % members.removeprefix(b",")
 
 
 def _response_fields(entry: AuditEntry) -> dict[str, Any]:

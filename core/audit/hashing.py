@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from holdfast.common import json_codec
+from holdfast.core.audit.device_options import both_ways
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.proto.errors import Corruption
@@ -46,24 +48,34 @@ _ONLY_STRINGS = frozenset({str})
 
 
 class Hasher:
-    """Computes HMACs of sensitive values. Equal values have equal hashes, and a holder of the key can check a guess."""
+    """Computes HMACs of sensitive values. Equal values have equal hashes, and a holder of the key can check a guess.
 
-    __slots__ = ("_keyed",)
+    Encoded parts of entries are cached by hasher, so it also has the settings on which their encoding depends.
+    vault_mode: entries have Vault's fields. keeps_accessors: some device records accessors in plaintext.
+    """
 
-    def __init__(self, key: bytes) -> None:
+    __slots__ = ("_keyed", "keeps_accessors", "vault_mode")
+
+    def __init__(self, key: bytes, *, vault_mode: bool = False, keeps_accessors: bool = False) -> None:
         self._keyed = KeyedHash(key)
+        self.vault_mode = vault_mode
+        self.keeps_accessors = keeps_accessors
 
     @classmethod
-    def load(cls, key: bytes | None) -> Hasher:
+    def load(cls, key: bytes | None, *, vault_mode: bool = False, keeps_accessors: bool = False) -> Hasher:
         """Return the hasher for the stored key. Raises Corruption if the key is missing or damaged."""
         own_key, imported_salt = split_key(key)
-        return cls(imported_salt or own_key)
+        return cls(imported_salt or own_key, vault_mode=vault_mode, keeps_accessors=keeps_accessors)
 
     def hash(self, value: str) -> str:
         """Return "hmac-sha256:" and the hex digest, as Vault does, or "" for an empty value."""
         if not value:
             return ""
         return "hmac-sha256:" + self._keyed.hex(value.encode(errors="surrogatepass"))
+
+    def accessor(self, name: str, value: str) -> Any:
+        """Return the value of an entry's member `name`, which holds an accessor."""
+        return both_ways(name, value, self.hash(value)) if self.keeps_accessors and value else self.hash(value)
 
     def scrub(self, value: Any, detail: Detail = AUTHENTICATED) -> Any:
         """Return a JSON value with every string and number hashed. Keys, booleans and null are unchanged.
@@ -87,6 +99,12 @@ class Hasher:
         """Hash each string. This is a fast path for long lists of keys."""
         keyed = self._keyed.hex
         return ["hmac-sha256:" + keyed(value.encode("utf-8", "surrogatepass")) if value else "" for value in values]
+
+
+@cache
+def hasher_loader(*, vault_mode: bool, keeps_accessors: bool) -> Callable[[bytes | None], Hasher]:
+    """Return `Hasher.load` with these settings. It is the same object each time, because it names a cached value."""
+    return partial(Hasher.load, vault_mode=vault_mode, keeps_accessors=keeps_accessors)
 
 
 def split_key(record: bytes | None) -> tuple[bytes, bytes]:

@@ -18,6 +18,8 @@ from holdfast.core.audit.trail import (
     hashed,
     response_fields,
     serial_number,
+    vault_outcome,
+    vault_path,
 )
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError
@@ -38,6 +40,7 @@ class ReadLines:
         self._like: tuple[Any, ...] = ()
         self._around: Sequence[bytes] = ()
         self._before_path = self._after_path = b""
+        self._end = _END
 
     def of(
         self,
@@ -60,6 +63,7 @@ class ReadLines:
             self._decided, self._request = decided, start_of("request", decided)
         like = (
             context.audit_caller,
+            context.vault,
             namespace_path.scope,
             request.forwarded_by,
             request.certificates,
@@ -71,7 +75,8 @@ class ReadLines:
         if like != self._like:
             self._begin(context, request, like)
         folder, slash, _ = namespace_path.path.rpartition("/")
-        path = _json(folder + slash + request.path.rpartition("/")[2])
+        name, vault = folder + slash + request.path.rpartition("/")[2], context.vault
+        path = _json(name if vault is None else vault_path(name, request.operation))
         before, after = self._before_path, self._after_path
         request_line = b"".join((self._request, before, path, after, b"}"))
         if response is None:
@@ -79,14 +84,18 @@ class ReadLines:
         if type(response) is Response and not (
             response.lease_id or response.wrap_info is not None or response.warnings
         ):
-            hashed_data = hashed(hasher, response, context.clear_keys[1])
+            hashed_data = hashed(
+                hasher, response, context.clear_keys[1], _NO_NUMBERS if vault is None else vault.numbers
+            )
             if type(hashed_data) is Hashed:
-                return request_line, b"".join((self._response, before, path, after, _ANSWER, hashed_data, _END))
-        outcome: dict[str, Any] = (
-            {"error": response.reason}
-            if isinstance(response, HoldfastError)
-            else response_fields(hasher, response, context.clear_keys[1])
-        )
+                return request_line, b"".join((self._response, before, path, after, _ANSWER, hashed_data, self._end))
+        outcome: dict[str, Any]
+        if vault is not None:
+            outcome = vault_outcome(hasher, vault, response, context.clear_keys[1])
+        elif isinstance(response, HoldfastError):
+            outcome = {"error": response.reason}
+        else:
+            outcome = response_fields(hasher, response, context.clear_keys[1])
         about = [before + path + after]
         entry = self._entry(context, request)
         entry = msgspec.structs.replace(entry, type="response", time=self._answered, about=about, **outcome)
@@ -100,6 +109,7 @@ class ReadLines:
         """
         if like[:-2] != self._like[:-2]:
             self._around = self._entry(context, request).about_others()
+            self._end = _END if context.vault is None else context.vault.mount + b"}}"
         self._like = like
         start, after_id, after_path, end = self._around
         self._before_path = b"".join((start, _json(request.id), after_id))
@@ -120,9 +130,12 @@ class ReadLines:
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
             headers=describe_headers(context.hasher, request.headers),
             caller=context.audit_caller,
-            data=request.data and hash_parameters(context.hasher, request.data, context.token, context.clear_keys[0]),
+            data=request.data
+            and hash_parameters(context.hasher, request.data, context.token, context.clear_keys[0], context.vault),
+            vault=context.vault,
         )
 
 
 _ANSWER, _END = AROUND_RESPONSE
+_NO_NUMBERS = frozenset[str]()
 _json = msgspec.json.Encoder().encode

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 
 import msgspec
 
+from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.hashing import AUDIT_PREFIX
 from holdfast.core.plugin.audit_device import AuditDeviceType
+from holdfast.core.plugin.fields import Boolean
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
 
@@ -20,7 +22,18 @@ DEVICES_MAX = 16
 
 
 FIXED_OPTIONS: Mapping[str, str] = {"format": "json", "hmac_accessor": "true", "log_raw": "false", "prefix": ""}
-"""Options of Vault's audit devices that have a fixed value in Holdfast."""
+"""The options of Vault's audit devices that `Device.options` may have, each with this value only."""
+
+_SWITCHES = ("hmac_accessor", "elide_list_responses", "log_raw", "fallback", "skip_test")
+_ONLY_VALUES: Mapping[str, str] = {
+    "format": "json",
+    "log_raw": "false",
+    "prefix": "",
+    "filter": "",
+    "fallback": "false",
+    "exclude": "",
+}
+"""The options of Vault's audit devices for which Holdfast supports one value."""
 
 
 class Device(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,11 +47,35 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
     created: str
     options: dict[str, str] = {}
     description: str = ""
+    written: dict[str, str] | None = None
+    """The options as they were given; None if an earlier release enabled the device."""
+    local: bool = False
+    """Has no effect, because no device is replicated. Terraform replaces a device that reads back otherwise."""
+
+    @property
+    def line_options(self) -> LineOptions:
+        """The options that change the device's lines."""
+        written = self.written or {}
+        return LineOptions(
+            shows_accessors=_read_switch(written, "hmac_accessor") is False,
+            elides_lists=bool(_read_switch(written, "elide_list_responses")),
+        )
+
+    @property
+    def ignored(self) -> list[str]:
+        """The names of the given options that neither Vault nor the device's type knows."""
+        return sorted((self.written or {}).keys() - {*self.options, *_SWITCHES, *_ONLY_VALUES, "path"})
 
     @property
     def settings(self) -> dict[str, str]:
         """The type-specific options."""
         return {name: value for name, value in self.options.items() if name not in FIXED_OPTIONS}
+
+
+def _read_switch(options: Mapping[str, str], name: str) -> bool | None:
+    """Return a boolean option, or None if it is missing or empty. Raises InvalidArgument."""
+    value: bool | None = Boolean(name).read(options[name], name) if options.get(name) else None
+    return value
 
 
 def new_device(
@@ -49,20 +86,39 @@ def new_device(
     description: str,
     uuid: str,
     created: str,
+    local: bool = False,
+    like_vault: bool = False,
 ) -> Device:
-    """Validate a device's type and options without opening anything. Raises InvalidArgument."""
+    """Validate a device's type and options without opening anything. Raises InvalidArgument.
+
+    like_vault: ignore unknown options, and use Vault's syslog tag by default.
+    """
     if type_name not in types:
         available = ", ".join(sorted(types))
         raise InvalidArgument(f"no such type of audit device; the available types are: {available}", field="type")
-    options, accepted = dict(options), types[type_name].options
+    written, options, accepted = dict(options), dict(options), types[type_name].options
     if "path" in options and "file_path" in accepted:  # Vault's older name for the option
         options.setdefault("file_path", options.pop("path"))
-    if not options.keys() <= accepted.keys() | FIXED_OPTIONS.keys():
+    if like_vault and "tag" in accepted:
+        options.setdefault("tag", "vault")
+    if not like_vault and not options.keys() <= {*accepted, *_SWITCHES, *_ONLY_VALUES}:
         raise InvalidArgument(f"the device has no such option; it accepts: {', '.join(accepted)}", field="options")
-    for name, value in FIXED_OPTIONS.items():
-        if options.get(name, value).lower() != value:
+    switches = {name: _read_switch(options, name) for name in _SWITCHES}
+    for name, value in _ONLY_VALUES.items():
+        if switches[name] if name in switches else (options.get(name) or value).lower() != value:
             raise InvalidArgument(f"{name} is always {value or 'empty'} in Holdfast: omit this option", field="options")
-    device = Device(type=type_name, uuid=uuid, created=created, options=options, description=description)
+    options = {
+        name: value for name, value in options.items() if name in accepted or FIXED_OPTIONS.get(name) == value.lower()
+    }
+    device = Device(
+        type=type_name,
+        uuid=uuid,
+        created=created,
+        options=options,
+        description=description,
+        written=written,
+        local=local,
+    )
     types[type_name].check(device.settings)
     return device
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence, Set
 from datetime import datetime
 from typing import Any, Literal, NamedTuple
 
@@ -12,15 +12,21 @@ from cryptography import x509
 
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, has_many_values, is_expensive_value, loads
+from holdfast.core.audit import vault_format
 from holdfast.core.audit.broker import AuditBroker, AuditSource
-from holdfast.core.audit.entries import AuditCaller, AuditEntry, Hashed, audit_caller
-from holdfast.core.audit.hashing import AS_ONE_HASH, KEY_PATH, UNAUTHENTICATED, Hasher
+from holdfast.core.audit.entries import AuditCaller, AuditEntry, Hashed, VaultFields, audit_caller
+from holdfast.core.audit.hashing import AS_ONE_HASH, KEY_PATH, UNAUTHENTICATED, Hasher, hasher_loader
+from holdfast.core.mounts.built_in import built_in_mounts
+from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import Mount, find_mount_table
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.request import AuditedHeader, Request, Response, StoredJson
+from holdfast.core.policy.acl import Decision
+from holdfast.core.request import AuditedHeader, Operation, Request, Response, StoredJson
 from holdfast.core.tokens import TokenEntry
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -51,6 +57,7 @@ class AuditContext(NamedTuple):
     clear_keys: tuple[Sequence[str], Sequence[str]]
     audit_caller: AuditCaller | None
     effects: tuple[tuple[str, str], ...] = ()
+    vault: VaultFields | None = None
 
     def __repr__(self) -> str:
         return "<AuditContext>"
@@ -62,6 +69,12 @@ class AuditTrail:
     A write awaits `decision` first, so that nothing changes unrecorded. A read only notes its decision (`decided`),
     which is recorded together with the outcome before the response is sent.
     """
+
+    # Only Vault mode uses these, so they have defaults here and cost other requests nothing.
+    _found: MatchedPath | HoldfastError | None = None
+    _mount: tuple[str, Mount] | None = None
+    _grant: tuple[Operation, Decision | None, str] | None = None
+    _is_allowed = True
 
     def __init__(self, source: AuditSource, request: Request, now: Callable[[], datetime], node_id: str = "") -> None:
         self._source = source
@@ -77,6 +90,7 @@ class AuditTrail:
         self._deciding: asyncio.Future[bool] | None = None
         self._noted_as_is = False
         self._audit_caller: AuditCaller | None = None
+        self._vault: VaultFields | None = None
         self.token: TokenEntry | None = None
         """The request's token entry, once it is authenticated."""
         self.identity_policies: tuple[str, ...] = ()
@@ -117,7 +131,8 @@ class AuditTrail:
         if self._hasher is None or key in (self._subrequests or ()):
             return
         trail = self.another(request)
-        trail.resume(self.audit_context()._replace(namespace_path=namespace_path, clear_keys=((), ()), effects=()))
+        shared = self.audit_context()
+        trail.resume(shared._replace(namespace_path=namespace_path, clear_keys=((), ()), effects=(), vault=None))
         if isinstance(outcome, Response):
             lines = trail.lines_of_outcome(response=await trail.prehash(outcome))
         else:
@@ -134,14 +149,42 @@ class AuditTrail:
         """Return a new trail for a related request."""
         return AuditTrail(self._source, request, self._now, self._node_id)
 
-    async def prepare(self, txn: Transaction) -> None:
-        """Load the enabled devices and the audit key, while the node is unsealed."""
+    async def prepare(self, txn: Transaction, *, vault_mode: bool | None = None) -> None:
+        """Load the enabled devices and the audit key, while the node is unsealed. vault_mode: if already read."""
         self._noted_as_is = False
-        self._audit_caller = None
+        self._audit_caller = self._vault = None
         self.effects = ()  # those of an earlier evaluation must not be cached with this one's decision
         self._broker = await self._source.current(txn)
-        if self._broker.active and self._hasher is None:
-            self._hasher = await txn.parsed(KEY_PATH, Hasher.load)
+        if self._broker.active:
+            if vault_mode is None:
+                vault_mode = await is_vault_mode(txn)
+            load = hasher_loader(vault_mode=vault_mode, keeps_accessors=self._broker.shows_accessors)
+            self._hasher = await txn.parsed(KEY_PATH, load)
+
+    async def note_route(self, txn: Transaction, found: MatchedPath | HoldfastError) -> None:
+        """Note the request's route and mount, which entries show in Vault mode. `namespace_path` must be set."""
+        place = self.namespace_path
+        if self._hasher is None or place is None or place.missing:
+            return
+        if isinstance(found, MatchedPath) and found.mount is not None:
+            mount: tuple[str, Mount] | None = found.mount_path, found.mount
+        else:
+            mount = vault_format.find_mount(
+                place.path, await built_in_mounts(txn.view(place.scope.shared()), place.scope)
+            )
+            if mount is None and (table := await find_mount_table(txn, place.scope)) is not None:
+                mount = vault_format.find_mount(place.path, table.mounts)
+        self._found, self._mount, self._vault = found, mount and (place.scope.path + mount[0], mount[1]), None
+
+    def note_grant(self, operation: Operation, decision: Decision | None = None, token_namespace: str = "") -> None:
+        """Note the effective operation, and the policy decision once it is known. Entries show them in Vault mode."""
+        self._grant, self._vault = (operation, decision, token_namespace), None
+
+    def _vault_fields(self, hasher: Hasher) -> VaultFields | None:
+        if self._vault is None and hasher.vault_mode:
+            operation, decision, token_namespace = self._grant or (self._request.operation, None, "")
+            self._vault = vault_format.vault_fields(operation, self._found, self._mount, decision, token_namespace)
+        return self._vault
 
     def record_caller(self, describe: Callable[[Hasher, str], AuditCaller]) -> None:
         """Set the `auth` object of this request's audit entries from a cache.
@@ -162,6 +205,7 @@ class AuditTrail:
             self.clear_keys,
             None if self._hasher is None else self._caller(self._hasher),
             self.effects,
+            None if self._hasher is None else self._vault_fields(self._hasher),
         )
 
     def resume(self, audit_context: AuditContext) -> None:
@@ -176,6 +220,7 @@ class AuditTrail:
             self.clear_keys,
             self._audit_caller,
             self.effects,
+            self._vault,
         ) = audit_context
 
     def decided(self, error: HoldfastError | None = None, at: datetime | None = None) -> None:
@@ -212,7 +257,13 @@ class AuditTrail:
     def close(self, reason: str) -> None:
         """If `begin_decision` wrote the request's entry, add a response entry that says why it had no effect here."""
         if self._like is not None and self._broker is not None:
-            entry = msgspec.structs.replace(self._like, type="response", time=rfc3339(self._now()), error=reason)
+            entry = msgspec.structs.replace(
+                self._like,
+                type="response",
+                time=rfc3339(self._now()),
+                error=reason,
+                phrase=reason.lower().replace("_", " "),
+            )
             self._broker.begin((entry.encode(),))
             self._like, self._decided = None, False  # another attempt gets its own entries
 
@@ -283,15 +334,29 @@ class AuditTrail:
         at: datetime | None = None,
     ) -> AuditEntry:
         like = self._noted or self._like
+        vault = self._vault_fields(hasher) if hasher.vault_mode else None
+        if vault is not None:
+            if kind == "request":
+                self._is_allowed = not vault_format.is_denial(error)
+            outcome = vault_outcome(hasher, vault, error or response, self.clear_keys[1], is_allowed=self._is_allowed)
+            if kind == "request" and self._is_allowed:
+                outcome = {}  # as in Vault, only a denial is an error of the request entry
+        elif response is not None:
+            outcome = response_fields(hasher, response, self.clear_keys[1])
+            if error is not None:
+                outcome["error"] = error.reason
+        else:
+            outcome = {} if error is None else {"error": error.reason}
         if like is not None and self._noted_as_is and self.issued_token is None:  # reuse the unchanged parts
+            if like.error:
+                outcome = {"error": "", "phrase": ""} | outcome
             return msgspec.structs.replace(
                 like,
                 type=kind,
                 time=rfc3339(self._now()),
-                error="" if error is None else error.reason,
                 effects=self.effects,
                 network_rule=self.network_rule,
-                **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
+                **outcome,
             )
         request = self._request
         namespace_path = self.namespace_path or NamespacePath(
@@ -299,12 +364,16 @@ class AuditTrail:
         )
         if self._hashed_data is None:
             self._hashed_data = (self._hash_data(hasher),)
+        operation, path = request.operation.value, namespace_path.path
+        if vault is not None:
+            operation = vault.operation if like is None else like.operation  # search pairs the entries by it
+            path = vault_path(path, request.operation)
         return AuditEntry(
             type=kind,
             time=rfc3339(at or self._now()),
             request_id=request.id,
-            operation=request.operation.value,
-            path=namespace_path.path,
+            operation=operation,
+            path=path,
             namespace_id=namespace_path.scope.id,
             namespace_path=namespace_path.scope.path,
             node_id=self._node_id,
@@ -312,44 +381,94 @@ class AuditTrail:
             forwarded_by=request.forwarded_by,
             certificate=serial_number(request.certificates[0]) if request.certificates else "",
             headers=describe_headers(hasher, request.headers) if request.headers else None,
-            caller=self._caller(hasher, self.issued_token if response is not None else None),
+            caller=self._caller(hasher) if response is None else self._caller_of(hasher, response),
             data=self._hashed_data[0],
-            error="" if error is None else error.reason,
             network_rule=self.network_rule,
             effects=self.effects,
-            **({} if response is None else response_fields(hasher, response, self.clear_keys[1])),
+            vault=vault,
+            wrap_ttl_s=request.wrap_ttl_s,
+            is_allowed=self._is_allowed,
+            **outcome,
         )
 
     def _hash_data(self, hasher: Hasher) -> Any:
         if is_prepared(self._request):  # too many values to hash individually
             return hasher.hash(canonical_json(self._request))
-        return hash_parameters(hasher, self._request.data, self.token, self.clear_keys[0])
+        return hash_parameters(hasher, self._request.data, self.token, self.clear_keys[0], self._vault)
 
-    def _caller(self, hasher: Hasher, made: TokenEntry | None = None) -> AuditCaller:
-        """Return the caller part of an entry. made: a new token to show instead of the request's."""
-        if self._audit_caller is not None and made is None:
+    def _caller(self, hasher: Hasher) -> AuditCaller:
+        """Return the caller part of an entry."""
+        if self._audit_caller is not None:
             return self._audit_caller
-        return describe_caller(hasher, self._request.token, made or self.token, self.identity_policies)
+        return describe_caller(hasher, self._request.token, self.token, self.identity_policies)
+
+    def _caller_of(self, hasher: Hasher, response: Response) -> AuditCaller:
+        """Return the caller part of a response entry. That of a login shows the new token."""
+        if self.issued_token is None:
+            return self._caller(hasher)
+        if not hasher.vault_mode:
+            return describe_caller(hasher, self._request.token, self.issued_token, self.identity_policies)
+        auth = response.auth or {}
+        issued = describe_caller(
+            hasher, auth.get("client_token", ""), self.issued_token, auth.get("identity_policies") or ()
+        )
+        return msgspec.structs.replace(issued, in_request=self._caller(hasher).in_request)
 
 
-def hash_parameters(hasher: Hasher, data: dict[str, Any], token: TokenEntry | None, clear: Sequence[str]) -> Any:
+def hash_parameters(
+    hasher: Hasher,
+    data: dict[str, Any],
+    token: TokenEntry | None,
+    clear: Sequence[str],
+    vault: VaultFields | None = None,
+) -> Any:
     """Hash a request's parameters for its audit entries.
 
     token: None if the request has no valid token.
     clear: the names of the fields that the audit log records in plaintext.
     """
-    return _scrub_unauthenticated(hasher, data, clear) if token is None else _scrubbed(hasher, data, clear)
+    if token is None:
+        return _scrub_unauthenticated(hasher, data, clear)
+    scrubbed = _scrubbed(hasher, data, clear)
+    return scrubbed if vault is None else vault_format.reveal_numbers(scrubbed, data, vault.numbers)
+
+
+def vault_path(path: str, operation: Operation) -> str:
+    """Return a request's path as Vault logs it: that of a list ends in "/"."""
+    return f"{path}/" if operation is Operation.LIST and not path.endswith("/") else path
+
+
+def vault_outcome(
+    hasher: Hasher,
+    vault: VaultFields,
+    outcome: Response | HoldfastError | None,
+    clear: Sequence[str],
+    *,
+    is_allowed: bool = True,
+) -> dict[str, Any]:
+    """Return the entry fields that describe a response or an error in Vault mode."""
+    if outcome is None:
+        return {}
+    if isinstance(outcome, HoldfastError):
+        phrase = vault_format.error_phrase(outcome, Operation(vault.operation), is_allowed=is_allowed)
+        return {"error": outcome.reason, "phrase": phrase}
+    fields = response_fields(hasher, outcome, clear, vault.numbers)
+    if outcome.auth or outcome.warnings:
+        fields["in_response"] = vault_format.describe_response(hasher, outcome)
+    return fields
 
 
 def describe_caller(
     hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: tuple[str, ...], namespace_id: str = ""
 ) -> AuditCaller:
     """Build the caller part of an entry. entry: None if the token is not valid. namespace_id: the token's."""
+    if hasher.vault_mode:
+        return vault_format.vault_caller(hasher, token, entry, identity_policies, namespace_id)
     if entry is None:
         return audit_caller(token=hasher.hash(token))
     return audit_caller(
         token=hasher.hash(token),
-        accessor=hasher.hash(entry.accessor),
+        accessor=hasher.accessor("accessor", entry.accessor),
         display_name=entry.display_name,
         policies=entry.policies,
         entity_id=entry.entity_id,
@@ -384,20 +503,22 @@ async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str
     return msgspec.structs.replace(response, data=_Prehashed(hashed=hashed_data), derived=None)
 
 
-def response_fields(hasher: Hasher, response: Response, clear: Sequence[str]) -> dict[str, Any]:
+def response_fields(
+    hasher: Hasher, response: Response, clear: Sequence[str], numbers: Set[str] = frozenset()
+) -> dict[str, Any]:
     """Return the entry fields that describe a response."""
     return {
-        "response": hashed(hasher, response, clear),
+        "response": hashed(hasher, response, clear, numbers),
         "lease_id": response.lease_id,
         "wrap_info": _wrapping(hasher, response),
         "warnings": len(response.warnings),
     }
 
 
-def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
+def hashed(hasher: Hasher, response: Response, clear: Sequence[str], numbers: Set[str] = frozenset()) -> Any:
     """Return a response's hashed data. The result is `Hashed` if it is cached for identical responses.
 
-    clear: the names of the fields that the audit log records in plaintext.
+    clear: the names of the fields that the audit log records in plaintext. numbers: the same for integers.
     """
     if response.raw is not None:
         return {"raw": hasher.hash(response.raw.body.decode("latin-1"))}
@@ -405,13 +526,15 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str]) -> Any:
         return hasher.hash(response.stored_data.text.decode())
     if (derived := response.derived) is not None and not clear and response.auth is None:
         if (known := derived.get(hasher)) is None:
-            known = _scrubbed(hasher, response.data, clear)
+            known = vault_format.reveal_numbers(_scrubbed(hasher, response.data, clear), response.data, numbers)
             if isinstance(known, dict) and len(encoded := msgspec.json.encode(known)) <= _CACHED_BYTES_MAX:
                 known = derived[hasher] = Hashed(encoded)
         return known
     if response.audit_as_one_hash and type(response.data) is not _Prehashed:
         return hasher.scrub(response.data, AS_ONE_HASH)
     data = _scrubbed(hasher, response.data, clear)
+    if hasher.vault_mode:
+        return vault_format.reveal_numbers(data, response.data, numbers)
     return data if response.auth is None else {"data": data, "auth": hasher.scrub(response.auth)}
 
 
@@ -448,8 +571,13 @@ def _wrapping(hasher: Hasher, response: Response) -> Any:
     """Return a response's `wrap_info` with the token and the accessors hashed."""
     if response.wrap_info is None:
         return None
-    sensitive = ("token", "accessor", "wrapped_accessor")
-    return {name: hasher.hash(value) if name in sensitive else value for name, value in response.wrap_info.items()}
+    info = {
+        name: hasher.accessor(name, value) if name in ("accessor", "wrapped_accessor") else value
+        for name, value in response.wrap_info.items()
+    }
+    if "token" in info:
+        info["token"] = hasher.hash(info["token"])
+    return info
 
 
 def serial_number(certificate: str) -> str:

@@ -39,11 +39,17 @@ MALFORMED = (msgspec.MsgspecError, ValueError, RecursionError)
 class _Auth(msgspec.Struct, frozen=True, gc=False):
     client_token: str = ""
     accessor: str = ""
+    accessor_hmac: str = ""
     display_name: str = ""
     policies: tuple[str, ...] = ()
     entity_id: str = ""
     identity_policies: tuple[str, ...] = ()
     token_namespace: str = ""
+
+    @property
+    def hashed_accessor(self) -> str:
+        """The accessor's hash, also on a device that records accessors in plaintext."""
+        return self.accessor_hmac or self.accessor
 
 
 class _Namespace(msgspec.Struct, frozen=True, gc=False):
@@ -58,6 +64,7 @@ class _Request(msgspec.Struct, frozen=True, gc=False):
     namespace: _Namespace = _Namespace()
     data: msgspec.Raw = msgspec.field(default_factory=msgspec.Raw)
     remote_address: str = ""
+    mount_type: str = ""
 
 
 class _WrapInfo(msgspec.Struct, frozen=True, gc=False):
@@ -91,6 +98,12 @@ class Line(msgspec.Struct, frozen=True, gc=False):
     response: _Response = _Response()
     effects: tuple[_Effect, ...] = ()
     error: str = ""
+    error_code: str = ""
+
+    @property
+    def reason(self) -> str:
+        """The error's reason code. In Vault mode, `error` has Vault's phrase instead."""
+        return self.error_code or self.error
 
     @property
     def id(self) -> str:
@@ -105,7 +118,7 @@ class Line(msgspec.Struct, frozen=True, gc=False):
     @property
     def outcome(self) -> str:
         """One of OUTCOMES."""
-        return _OUTCOME_BY_ERROR.get(self.error, ERROR)
+        return _OUTCOME_BY_ERROR.get(self.reason, ERROR)
 
     @property
     def policies(self) -> tuple[str, ...]:
@@ -126,10 +139,10 @@ class Line(msgspec.Struct, frozen=True, gc=False):
             operation=self.operation,
             path=request.path,
             outcome=self.outcome,
-            error=self.error,
+            error=self.reason,
             display_name=auth.display_name,
             entity_id=auth.entity_id,
-            accessor=auth.accessor,
+            accessor=auth.hashed_accessor,
             policies=self.policies,
             remote_address=request.remote_address,
             effects=[{"name": effect.name, "path": effect.path} for effect in self.effects[:_EFFECTS_MAX]],
@@ -164,10 +177,10 @@ GROUP_FIELDS: Mapping[str, Callable[[Line], Any]] = {
     "path": attrgetter("request.path"),
     "operation": attrgetter("operation"),
     "outcome": attrgetter("outcome"),
-    "error": attrgetter("error"),
+    "error": attrgetter("reason"),
     "entity_id": attrgetter("auth.entity_id"),
     "display_name": attrgetter("auth.display_name"),
-    "accessor": attrgetter("auth.accessor"),
+    "accessor": attrgetter("auth.hashed_accessor"),
     "remote_address": attrgetter("request.remote_address"),
     "node": attrgetter("node_id"),
     # The remaining fields are for access analysis.
@@ -203,16 +216,24 @@ class Matcher:
             self._require("type", filter_.type, f'"type":"{filter_.type}"'.encode())
         for attribute, value in (
             ("request.id", filter_.request_id),
-            ("operation", filter_.operation),
             ("auth.entity_id", filter_.entity_id),
             ("auth.display_name", filter_.display_name),
-            ("auth.accessor", filter_.accessor),
+            ("auth.hashed_accessor", filter_.accessor),
             ("auth.client_token", filter_.token),
         ):
             if value:
                 self._require(attribute, value, msgspec.json.encode(value))
+        if filter_.operation == "update":  # outside Vault mode, a write that creates is logged as an update
+            self.needles.append(b'ate","path":')
+            self._conditions.append(
+                lambda line: (
+                    line.operation == "update" or (line.operation == "create" and bool(line.request.mount_type))
+                )
+            )
+        elif filter_.operation:
+            self._require("operation", filter_.operation, msgspec.json.encode(filter_.operation))
         if filter_.outcome:
-            self._require("outcome", filter_.outcome, b"" if filter_.outcome in (SUCCESS, UNKNOWN) else b',"error":"')
+            self._require("outcome", filter_.outcome, b"" if filter_.outcome in (SUCCESS, UNKNOWN) else b',"error')
         if policy := filter_.policy:
             self.needles.append(msgspec.json.encode(policy))
             self._conditions.append(lambda line: policy in line.auth.policies or policy in line.auth.identity_policies)

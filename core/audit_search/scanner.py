@@ -185,7 +185,7 @@ class _Scan:
         query = self._query
         try:
             line = parse_line(text)
-            if default_error and not line.error:
+            if default_error and not line.reason:
                 line = msgspec.structs.replace(line, error=default_error)
             in_page = query.before is None or (line.time, line.id) < query.before
             if in_page and query.start <= line.time < query.end and self._matcher.matches(line):

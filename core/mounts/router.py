@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, Kind, Mount, MountTable
+from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, NOT_IN_MOUNT, Kind, Mount, MountTable
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
@@ -382,9 +382,7 @@ def _match(patterns: _Patterns, path: Sequence[str], operation: Operation) -> tu
         # A path that only an import uses must not change the response to any other operation.
         if fields is not None and (operation in spec.operations or not _is_import_only(spec)):
             return spec, fields
-    raise NotFound(
-        "the mount has no such path: see `holdfast path-help` for the paths that it supports", details=NO_ROUTE
-    )
+    raise NotFound(NOT_IN_MOUNT, details=NO_ROUTE)
 
 
 def _operation(spec: PathSpec, request: Request) -> OperationSpec:

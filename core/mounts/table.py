@@ -31,6 +31,9 @@ TABLE_BYTES_MAX = 1792 * 1024
 NO_ROUTE = {"missing": "route"}
 """The details that distinguish a NotFound for an unknown route from one for missing data."""
 
+NOT_IN_MOUNT = "the mount has no such path: see `holdfast path-help` for the paths that it supports"
+"""The message of such a NotFound if the mount exists."""
+
 LOCAL_MOUNTS = "mount"
 """The parent of the data of local mounts, below `Scope.local`."""
 

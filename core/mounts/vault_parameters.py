@@ -74,7 +74,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
         Rejected("entropy_source", "random bytes come from the operating system", accepts=("platform",)),
         Harmless("plugin_name plugin_version", "type selects the plug-in, and a node has one version of each"),
-        Harmless("local", "audit devices are always local to their cluster", paths="audit/*"),
         Rejected("namespace", "send the namespace in the X-Vault-Namespace header", paths="capabilities-self"),
         Rejected("absolute_rate_limit_exempt_paths", "use rate_limit_exempt_paths"),
         Harmless("inheritable", "a namespace's quota always applies to its descendants"),

@@ -162,12 +162,14 @@ class Admission:
         """Store the request's namespace and matched path in `call`. Raises PermissionDenied if a network rule denies
         it.
         """
-        await call.trail.prepare(txn)
         call.vault_mode = await is_vault_mode(txn)
+        await call.trail.prepare(txn, vault_mode=call.vault_mode)
         namespaces = await stored_namespaces(txn)
         call.namespace_path = call.trail.namespace_path = namespaces.locate(call.request.namespace, call.request.path)
         call.found = found = await self._find(txn, call)
         self._check_delegated(found, call.request.operation)
+        if call.vault_mode:
+            await call.trail.note_route(txn, found)
         if not call.unauthenticated:
             await self._network.check(call, txn, namespaces)
             if call.guarded and isinstance(found, MatchedPath):
@@ -279,7 +281,7 @@ class Admission:
 
         action: the requested action, if any. fields: the declared parameters. Raises PermissionDenied.
         """
-        namespace_path = call.namespace_path
+        namespace_path, requested = call.namespace_path, operation
         if action is not None and action.alias_of:
             canonical = self._access_request(
                 call, msgspec.structs.replace(namespace_path, path=action.alias_of), token, operation
@@ -289,11 +291,12 @@ class Admission:
         if action is not None and action.allowed_as is not None:
             operation, path = action.allowed_as
             namespace_path = msgspec.structs.replace(namespace_path, path=path)
-        return [
-            await self._check_policies(
-                txn, token, self._access_request(call, namespace_path, token, operation, sudo=sudo, fields=fields)
-            )
-        ]
+        decision = await self._check_policies(
+            txn, token, self._access_request(call, namespace_path, token, operation, sudo=sudo, fields=fields)
+        )
+        if call.vault_mode:
+            call.trail.note_grant(requested, decision, token.scope.id)
+        return [decision]
 
     async def action_effects(
         self, call: Call, txn: Transaction, token: AuthenticatedToken, operation: Operation, own: Decision
@@ -322,7 +325,9 @@ class Admission:
             raise
         except HoldfastError:
             if not (call.open or await self._needs_no_grant(call, txn, token)):
-                await self._check_policies(txn, token, await self._access_of_invalid(call, txn, token))
+                access = await self._access_of_invalid(call, txn, token)
+                call.trail.note_grant(access.operation)
+                call.trail.note_grant(access.operation, await self._check_policies(txn, token, access), token.scope.id)
             raise
         if route.spec.imports:
             check_import_operation(await import_state(txn), token)
@@ -508,7 +513,10 @@ class Admission:
         if route.spec.delegates:
             delegate = CallerDelegate(call, txn, partial(self._admit_delegated, call, token), self._rate_limiter)
             context = msgspec.structs.replace(context, delegate=delegate)
-        return route, context, await self._effective_operation(txn, route, context)
+        operation = await self._effective_operation(txn, route, context)
+        if call.vault_mode:
+            call.trail.note_grant(operation)
+        return route, context, operation
 
     async def _effective_operation(self, txn: Transaction, route: Route, context: HandlerContext) -> Operation:
         """Return the effective operation. A write is an update if its target exists and a create otherwise."""

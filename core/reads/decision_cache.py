@@ -146,6 +146,7 @@ class SharedDecision(NamedTuple):
             shared.clear_keys,
             None if shared.hasher is None else session.describe(shared.hasher, request.token),
             shared.effects,
+            shared.vault,
         )
 
     def __repr__(self) -> str:

@@ -41,6 +41,16 @@ CHANGES: Sequence[Change] = (
         "The token keeps all three; for AppRole, JWT, OIDC, Kubernetes, AWS and Azure, other policies do not stop it.",
     ),
     Change(
+        "audit entries",
+        "`error` is a code such as `PERMISSION_DENIED`, a write is an `update`, and all numbers are hashed.",
+        "Entries have Vault's fields, operations and error phrases, with readable token metadata, versions and TTLs.",
+    ),
+    Change(
+        "audit devices",
+        "They are listed as `local`, unknown options are rejected, and the default syslog tag is `holdfast`.",
+        "They are listed as written, unknown options are ignored with a warning, and the default tag is `vault`.",
+    ),
+    Change(
         "KV mounts",
         "A mount that was enabled as `kv` without a version has the option `version=1`.",
         "It has no such option.",

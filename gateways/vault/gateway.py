@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
 from holdfast.common import json_worker
-from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
@@ -176,6 +176,8 @@ class VaultGateway:
         """
         if why := explain_unsupported(parsed.path):
             raise Unimplemented(why)
+        if error.message != NOT_IN_MOUNT:  # looking up an absent mount would put a denial into the audit log
+            raise error
         try:
             mount = await self._handle(request_of(call, Operation.READ, MOUNTS_PATH + parsed.path))
         except (NotFound, PermissionDenied, Unimplemented):

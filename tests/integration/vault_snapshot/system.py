@@ -45,7 +45,8 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     vault.write("sys/quotas/rate-limit/system-role", path="auth/system-approle", role="slow", rate=7)
     vault.write("sys/quotas/rate-limit/system-mount", path="auth/system-approle", rate=5)
     log = vault.directory / "audit.log"
-    vault.write("sys/audit/system", type="file", options={"file_path": str(log), "hmac_accessor": "false"})
+    options = {"path": str(log), "hmac_accessor": "false", "format": "json", "log_raw": "false"}
+    vault.write("sys/audit/system", type="file", options=options, local=True)
     vault.write("sys/config/auditing/request-headers/X-Trace", hmac=True)
     vault.write("sys/config/cors", allowed_origins=["https://app.example"], allowed_headers=["X-App"])
     tokens = [
@@ -125,6 +126,10 @@ class TestSystem:
         by_path = {request.get("path"): request for request in requests}
         assert by_path["system-kv/traced"]["headers"]["x-trace"] == [before]
         assert by_path["sys/import/mount/mounts/system-kv"]["data"]["accessor"].startswith("hmac-sha256:")
+
+    def test_audit_device_reads_back_as_in_vault(self, cluster: Api, vault: RaftVault) -> None:
+        before, after = (api.read("sys/audit")["system/"] for api in (vault, cluster))
+        assert {name: after[name] for name in before} == before
 
     def test_cors_is_enabled(self, cluster: Api, vault: RaftVault) -> None:
         before, after = (api.read("sys/config/cors") for api in (vault, cluster))

@@ -10,6 +10,8 @@ The cases are in tests/integration/differential, one test for each area:
 
 Holdfast may add fields. Any other difference fails the test unless it is listed, and so does a listed difference that
 no longer occurs. docs/reference/vault-differences.md is generated from the lists.
+
+The audit entries of each request are compared too (audit_logs.py).
 """
 
 from support.differential.servers import Servers, start_servers

@@ -1,11 +1,14 @@
 """Starts the compared servers, and resets them between areas."""
 
 import contextlib
+import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 import requests
+from support.differential.audit_logs import AuditLogs
 from support.differential.known import GENERAL, find_problems, load_known
 from support.differential.session import Server, Session
 from support.fork_server import patient
@@ -39,12 +42,16 @@ class Servers:
         related: other areas whose listed differences are accepted too.
         Afterwards the mounts, policies, entities and groups are removed, so stop a backend only after this ends.
         """
-        session = Session(self.all)
-        try:
-            yield session
-        finally:
-            for server in self.all:
-                _reset(server)
+        with tempfile.TemporaryDirectory() as folder:
+            logs = [Path(folder, f"audit-{index}.log") for index in range(len(self.all))]
+            session = Session(self.all, AuditLogs(logs))
+            try:
+                for server, log in zip(self.all, logs, strict=True):
+                    server.enable_audit(log)
+                yield session
+            finally:
+                for server in self.all:
+                    _reset(server)
         inherited = [entry for other in {GENERAL, *related} - {area} for entry in load_known(other)]
         if problems := [*session.mistakes, *find_problems(session.observed, load_known(area), inherited)]:
             pytest.fail("\n".join(problems), pytrace=False)

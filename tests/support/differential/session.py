@@ -4,12 +4,15 @@ import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import requests
+from support.differential.audit_logs import AuditLogs
 from support.differential.comparison import Difference, Response, compare_responses, message_of
 from support.running import eventually
 
+_AUDIT_DEVICE = "sys/audit/compared"
 _PLACEHOLDER = re.compile(r"<value (\d+)>")
 
 
@@ -30,6 +33,11 @@ class Server:
         return parse_response(
             self.http.request(method, url, json=body, headers=headers, timeout=120, allow_redirects=False)
         )
+
+    def enable_audit(self, path: Path) -> None:
+        """Enable the audit device whose entries are compared."""
+        response = self.send("POST", _AUDIT_DEVICE, {"type": "file", "options": {"file_path": str(path)}})
+        assert response.status < 300, f"cannot enable an audit device at {self.url}: {response}"
 
 
 def parse_response(response: requests.Response) -> Response:
@@ -62,7 +70,8 @@ class Result:
 class Session:
     """The requests of one area. servers: Holdfast, Vault and the control."""
 
-    def __init__(self, servers: Sequence[Server]) -> None:
+    def __init__(self, servers: Sequence[Server], audit: AuditLogs | None = None) -> None:
+        self.audit = audit
         self.servers = servers
         self.observed: list[tuple[str, Difference]] = []
         self.mistakes: list[str] = []
@@ -90,15 +99,34 @@ class Session:
             Without it Vault must succeed, so that a mistake in a case cannot pass as two equal errors.
         """
         headers = {**(headers or {}), **({} if token is None else {"X-Vault-Token": token})}
-        responses = [
-            server.send(method, *self._resolve([path, body, headers], index))
-            for index, server in enumerate(self.servers)
-        ]
+        responses, audit_differences = self._send(method, [path, body, headers])
         name, vault = f"{method} {_PLACEHOLDER.sub('ID', path)}", responses[1]
         if (vault.status >= 400) != (error is not None) or (error or "") not in message_of(vault):
             self.mistakes.append(f"{name}: the case does not expect Vault's response: {vault!s:.400}")
         self.observed += [(name, difference) for difference in compare_responses(*responses, phrase=error or "")]
+        self.mistakes += [f"{name}: audit log: {difference}" for difference in audit_differences]
         return Result(self, responses)
+
+    def _send(self, method: str, request: Sequence[Any]) -> tuple[Sequence[Response], Sequence[str]]:
+        """Return each server's response, and the differences between the audit entries if the statuses are equal."""
+
+        def send(index: int) -> Response:
+            return self.servers[index].send(method, *self._resolve(request, index))
+
+        if self.audit is not None:
+            self.audit.skip()
+        responses = [send(index) for index in range(len(self.servers))]
+        if self.audit is None:
+            return responses, ()
+        if responses[1].status == 500 and method in ("GET", "LIST"):  # Vault cannot audit some of its responses
+            for index in range(1, len(self.servers)):
+                self.servers[index].send("DELETE", _AUDIT_DEVICE)
+                responses[index] = send(index)
+                self.servers[index].enable_audit(self.audit.paths[index])
+            return responses, ()
+        if responses[0].status != responses[1].status:
+            return responses, ()
+        return responses, self.audit.differences(succeeded=responses[0].status < 300)
 
     def get(self, path: str, **options: Any) -> Result:
         return self.request("GET", path, **options)

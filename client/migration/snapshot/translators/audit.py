@@ -17,9 +17,8 @@ _FIXED_OPTIONS = {
     "format": ("json", "the log is written as JSON"),
     "prefix": ("", "lines have no prefix"),
     "log_raw": ("false", "values are always hashed"),
-    "hmac_accessor": ("true", "accessors are always hashed"),
-    "elide_list_responses": ("false", "a list is logged in full, or as one hash if it is very long"),
     "filter": ("", "every request is logged"),
+    "exclude": ("", "entries have all their fields"),
     "fallback": ("false", "every request is logged"),
 }
 """The options that Holdfast lacks, with the value that requests nothing and with what Holdfast does instead."""
@@ -37,7 +36,11 @@ def translate(scope: Scope) -> Iterator[Step]:
             scope.note(_KIND, device.path, f"its hashes change, because all devices use the salt of {salted[0].path}")
     for device in devices:
         path = f"sys/import/audit/device/{device.path.removesuffix('/').replace('/', '-')}"
-        data = {"type": device.type, "description": device.entry.get("description") or ""}
+        data = {
+            "type": device.type,
+            "description": device.entry.get("description") or "",
+            "local": bool(device.entry.get("local")),
+        }
         yield scope.step(_KIND, device.path, path, {**data, "options": _to_options(scope, device)}, restriction=True)
     if devices:
         yield scope.step("audit devices", "", "sys/import/audit/check", required=True, counted=False)
@@ -47,10 +50,10 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 
 def _to_options(scope: Scope, device: Mount) -> dict[str, str]:
-    options = {name: value for name, value in device.options.items() if name != "skip_test"}
+    options = dict(device.options)
     for name, (neutral, behavior) in _FIXED_OPTIONS.items():
-        if options.pop(name, neutral).lower() != neutral:
+        value = (options.get(name) or neutral).lower()
+        if value != neutral and not (neutral == "false" and value in ("0", "f")):
+            del options[name]
             scope.note(_KIND, device.path, f"the option {name} is not imported: {behavior}")
-    if device.type == "syslog":
-        options.setdefault("tag", "vault")  # existing syslog rules select by Vault's default tag
     return options

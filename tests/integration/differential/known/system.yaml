@@ -36,7 +36,3 @@
   fields: [data.inheritable]
   difference: "`inheritable` is omitted."
   reason: A namespace's quota always applies to its descendants.
-- requests: [GET sys/audit]
-  fields: [data.*.local, data.*.options.path]
-  difference: Every audit device is local, and the option `path` is reported as `file_path`.
-  reason: Each cluster has its own audit devices, and `path` is a deprecated name.

@@ -1,0 +1,177 @@
+"""The fields that audit entries have in Vault mode.
+
+They are encoded once per token (`vault_caller`) and once per authorization decision (`VaultFields`), so that a cached
+request only joins bytes. An entry keeps Holdfast's own fields, and their order, on which audit search relies.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Mapping, Sequence, Set
+from typing import Any
+
+import msgspec
+
+from holdfast.core.audit.entries import AuditCaller, VaultFields
+from holdfast.core.audit.hashing import Hasher
+from holdfast.core.mounts.router import MatchedPath
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import Kind, Mount
+from holdfast.core.plugin.fields import Duration, Integer
+from holdfast.core.policy.acl import Decision
+from holdfast.core.request import Operation, Response
+from holdfast.core.tokens import ROOT_POLICY, TokenEntry
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unauthenticated, Unimplemented
+
+_json = msgspec.json.Encoder().encode
+
+
+def vault_caller(
+    hasher: Hasher, token: str, entry: TokenEntry | None, identity_policies: Sequence[str], namespace_id: str
+) -> AuditCaller:
+    """Build the caller part of an entry. entry: None if the token is not valid. namespace_id: the token's."""
+    hashed_token = hasher.hash(token)
+    if entry is None:
+        auth = _present(client_token=hashed_token, token_type="default")  # noqa: S106
+        return AuditCaller(hashed_token, (), msgspec.Raw(_json(auth)), _members(client_token=hashed_token))
+    auth = _present(
+        client_token=hashed_token,
+        accessor=hasher.accessor("accessor", entry.accessor),
+        display_name=entry.display_name,
+        policies=sorted({*entry.policies, *identity_policies}),
+        token_policies=entry.policies,
+        identity_policies=identity_policies,
+        metadata=entry.metadata,
+        entity_id=entry.entity_id,
+        token_type=entry.type,
+        token_ttl=entry.creation_ttl_s,
+        token_issue_time=f"{entry.created:%Y-%m-%dT%H:%M:%SZ}",
+        remaining_uses=entry.num_uses,
+        token_namespace=namespace_id,
+    )
+    in_request = _members(
+        client_id=entry.entity_id or _client_id(entry.policies, namespace_id or ROOT.id),
+        client_token=hashed_token,
+        client_token_accessor=hasher.accessor("client_token_accessor", entry.accessor),
+    )
+    return AuditCaller(hashed_token, entry.policies, msgspec.Raw(_json(auth)), in_request)
+
+
+def _client_id(policies: Sequence[str], namespace_id: str) -> str:
+    """Return the ID under which Vault counts the tokens that have these policies and no entity as one client."""
+    text = "\x7f".join(sorted(policies)) + f"\0{namespace_id}"
+    return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+
+
+def vault_fields(
+    operation: Operation,
+    found: MatchedPath | HoldfastError | None = None,
+    mount: tuple[str, Mount] | None = None,
+    decision: Decision | None = None,
+    token_namespace: str = "",
+) -> VaultFields:
+    """Encode what routing and authorization found out about a request.
+
+    operation: the effective operation. mount: its path, including the namespace's, and its entry.
+    """
+    results: dict[str, Any] = {"allowed": True}
+    if names := _granting_policies(operation, decision):
+        results["granting_policies"] = [
+            {"name": name, "namespace_id": token_namespace or ROOT.id, "type": "acl"} for name in names
+        ]
+    described = b""
+    if mount is not None:
+        path, entry = mount
+        described = _members(
+            mount_point=path,
+            mount_type=entry.type,
+            mount_accessor=entry.accessor,
+            mount_class="auth" if entry.kind is Kind.AUTH else "secret",
+        )
+    return VaultFields(operation.value, described, _json(results), _public_numbers(found))
+
+
+def find_mount(path: str, mounts: Mapping[str, Mount]) -> tuple[str, Mount] | None:
+    """Return the mount that contains a path, even if its engine has no such route."""
+    path = f"{path}/"
+    return next(((prefix, mount) for prefix, mount in mounts.items() if path.startswith(prefix)), None)
+
+
+def _granting_policies(operation: Operation, decision: Decision | None) -> Sequence[str]:
+    if decision is None or decision.deciding is None:
+        return ()
+    sources = decision.deciding.sources
+    if not sources:  # the root policy has no rules
+        return (ROOT_POLICY,)
+    return sorted({source.policy for source in sources if operation.value in source.rule.capabilities})
+
+
+def _public_numbers(found: MatchedPath | HoldfastError | None) -> frozenset[str]:
+    """Return the names that a path declares as numeric parameters that are not secret, such as `version` and `ttl`.
+
+    Vault leaves every number readable, including a PIN in a secret. Holdfast leaves only these.
+    """
+    if not isinstance(found, MatchedPath) or any(spec.free_form for spec in found.spec.operations.values()):
+        return frozenset()
+    fields = [item for spec in found.spec.operations.values() for item in spec.fields.items()]
+    private = {name for name, field in fields if field.secret or not isinstance(field, Integer | Duration)}
+    return frozenset(name for name, _ in fields) - private
+
+
+def reveal_numbers(hashed: Any, data: Any, names: Set[str]) -> Any:
+    """Restore the named integers in newly hashed data, at the top level and in `metadata`, where KV has the version."""
+    if names and isinstance(hashed, dict) and isinstance(data, dict):
+        for target, source in ((hashed, data), (hashed.get("metadata"), data.get("metadata"))):
+            if isinstance(target, dict) and isinstance(source, dict):
+                target.update((name, source[name]) for name in source.keys() & names if type(source[name]) is int)
+    return hashed
+
+
+def describe_response(hasher: Hasher, response: Response) -> bytes:
+    """Encode the members `auth` and `warnings` of a response. Warnings can quote parameters, so they are hashed."""
+    auth = response.auth or {}
+    issued = _present(
+        client_token=hasher.hash(auth.get("client_token") or ""),
+        accessor=hasher.accessor("accessor", auth.get("accessor") or ""),
+        token_ttl=auth.get("lease_duration"),
+        **{name: auth.get(name) for name in _PUBLIC_AUTH},
+    )
+    return _members(auth=issued, warnings=[hasher.hash(warning) for warning in response.warnings])
+
+
+_PUBLIC_AUTH = ("policies", "token_policies", "identity_policies", "metadata", "entity_id", "token_type", "num_uses")
+
+
+def is_denial(error: HoldfastError | None) -> bool:
+    """Return whether an error rejects the caller rather than the request."""
+    return isinstance(error, PermissionDenied | Unauthenticated)
+
+
+def error_phrase(error: HoldfastError, operation: Operation, *, is_allowed: bool) -> str:
+    """Return the text of `error`. It is never the error's message, which can quote the request.
+
+    is_allowed: the request was authorized, so the error is its handler's.
+    """
+    if isinstance(error, Unauthenticated):
+        return "invalid credentials" if is_allowed else "permission denied: invalid token"
+    if isinstance(error, PermissionDenied):
+        return "permission denied"
+    if isinstance(error, NotFound) and error.details:
+        return "unsupported path"
+    if isinstance(error, NotFound) and not operation.writes:
+        return ""  # Vault logs an empty response
+    if isinstance(error, Unimplemented):
+        return "unsupported operation"
+    return "invalid request" if error.http_status in (400, 404, 409, 412) else error.reason.lower().replace("_", " ")
+
+
+def _present(**fields: Any) -> dict[str, Any]:
+    """Return the fields that are not empty. Vault omits the others."""
+    return {name: value for name, value in fields.items() if value}
+
+
+def _members(**fields: Any) -> bytes:
+    """Encode the fields that are not empty as further members of a JSON object, each after a comma."""
+    present = _present(**fields)
+    return b"," + _json(present)[1:-1] if present else b""

@@ -1,0 +1,142 @@
+"""Audit entries in Vault mode, and the device options that change a device's lines."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.audit_search_rig import AuditedNode, scan_inline
+from support.feature_levels import set_level
+
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
+
+POLICY = 'path "secret/*" { capabilities = ["read", "list"] }'
+PIN = 73914286
+
+
+async def audited_node(folder: Path, *, vault_mode: bool, **devices: dict[str, str]) -> AuditedNode:
+    node = await AuditedNode(scan_inline, None).bootstrap()
+    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
+    for name, options in (devices or {"main": {}}).items():
+        given = {"file_path": str(folder / name), **options}
+        await node.ask("update", f"sys/audit/{name}", {"type": "file", "options": given})
+    await node.write_policy("reader", POLICY)
+    return node
+
+
+def responses(path: Path) -> list[dict[str, Any]]:
+    return [entry for entry in map(json.loads, path.read_text().splitlines()) if entry["type"] == "response"]
+
+
+async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(tmp_path: Path) -> None:
+    node = await audited_node(tmp_path, vault_mode=False)
+    auth = await node.create_token("reader", meta={"job": "deploy"})
+    token, start = auth["client_token"], node.now
+    for enabled in (False, True, False):
+        await node.ask("update", "sys/config/vault-mode", {"enabled": enabled})
+        await node.ask("update", f"secret/data/new-{node.time}", {"data": {}})
+        await node.ask("update", "secret/data/a", {"data": {}})
+        for _ in range(3):
+            await node.ask("read", "secret/data/a", token=token)
+        await node.ask("list", "secret/metadata", token=token)
+        await node.attempt("read", "secret/data/absent", token=token)
+        await node.attempt("update", "secret/data/a", {"data": {}}, token=token)
+        created, _, _, _, read, listed, absent, denied = responses(tmp_path / "main")[-8:]
+        assert (
+            created["request"]["operation"],
+            read["auth"].get("metadata"),
+            read["response"]["data"]["metadata"]["version"] == 2,
+            listed["request"]["path"],
+            absent.get("error"),
+            denied["error"],
+        ) == (
+            ("create", {"job": "deploy"}, True, "secret/metadata/", None, "permission denied")
+            if enabled
+            else ("update", None, False, "secret/metadata", "NOT_FOUND", "PERMISSION_DENIED")
+        )
+    for conditions in (
+        {"outcome": "denied"},
+        {"outcome": "error", "path": "secret/data/absent"},
+        {"operation": "update", "path": "secret/data/new-*"},
+        {"operation": "list", "path": "secret/metadata", "accessor": auth["accessor"]},
+    ):
+        assert len((await node.search(start=start, **conditions))["entries"]) == 3, conditions
+    assert not (await node.search(start=start, outcome="unknown"))["entries"]
+    analysis = await node.analyze("token", accessor=auth["accessor"])
+    assert (analysis["requests"], [read["count"] for read in analysis["reads"]]) == (18, [9])
+    await node.devices.close()
+
+
+async def test_batched_reads_are_logged_like_single_reads(tmp_path: Path) -> None:
+    node = await audited_node(tmp_path, vault_mode=True)
+    token = (await node.create_token("reader"))["client_token"]
+    await node.ask("update", "secret/data/a", {"data": {"pin": PIN}})
+    reads = [("read", "secret/data/a"), ("read", "secret/data/absent"), ("list", "secret/metadata")]
+    for operation, path in reads:
+        await node.attempt(operation, path, token=token)
+    for _ in range(3):
+        await node.core.read_all([node.request(*read, token=token, as_stored=True) for read in reads])
+    entries = [entry | {"time": "", "chain": ""} for entry in responses(tmp_path / "main")[-12:]]
+    assert entries == entries[:3] * 4
+    await node.devices.close()
+
+
+async def test_numbers_in_secrets_stay_hashed(tmp_path: Path) -> None:
+    node = await audited_node(tmp_path, vault_mode=True)
+    secret = {"version": PIN, "ttl": PIN, "cas": PIN, "metadata": {"version": PIN}}
+    await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
+    for path, data in (("secret/data/a", {"data": secret}), ("plain/a", secret), ("cubbyhole/a", secret)):
+        await node.ask("update", path, data)
+        await node.ask("read", path)
+        wrapped = await node.core.handle(node.request("read", path, wrap_ttl_s=60))
+        assert wrapped.wrap_info is not None
+        await node.ask("update", "sys/wrapping/unwrap", {"token": wrapped.wrap_info["token"]})
+    await node.attempt("update", "secret/data/a", {"data": {}, "undeclared": PIN}, lenient=True)
+    await node.devices.close()
+    assert f":{PIN}" not in (tmp_path / "main").read_text()
+
+
+@pytest.mark.parametrize("vault_mode", [False, True])
+async def test_line_options_apply_to_their_device_only(tmp_path: Path, vault_mode: bool) -> None:
+    options = {"hmac_accessor": "false", "elide_list_responses": "true"}
+    node = await audited_node(tmp_path, vault_mode=vault_mode, clear=options, main={})
+    auth, start = await node.create_token("reader"), node.now
+    await node.ask("update", "secret/data/a", {"data": {}})
+    await node.ask("list", "secret/metadata", token=auth["client_token"])
+    await node.ask("delete", "sys/audit/main")
+    assert len((await node.search(start=start, accessor=auth["accessor"]))["entries"]) == 1
+    await node.devices.close()
+    clear, main = (
+        next(entry for entry in responses(tmp_path / name) if entry["request"]["operation"] == "list")
+        for name in ("clear", "main")
+    )
+    assert (clear["auth"]["accessor"], clear["auth"]["accessor_hmac"]) == (auth["accessor"], main["auth"]["accessor"])
+    assert (clear["response"]["data"]["keys"], type(main["response"]["data"]["keys"])) == (1, list)
+    assert auth["accessor"] not in (tmp_path / "main").read_text()
+    assert auth["client_token"] not in (tmp_path / "clear").read_text()
+
+
+@pytest.mark.parametrize("vault_mode", [False, True])
+async def test_device_reads_back_as_written_in_vault_mode(tmp_path: Path, vault_mode: bool) -> None:
+    node = await audited_node(tmp_path, vault_mode=vault_mode)
+    await node.ask("update", "sys/audit/old", {"type": "file", "options": {"path": str(tmp_path / "old")}})
+    device = (await node.ask("read", "sys/audit", lenient=True))["old/"]
+    assert (list(device["options"]), device["local"]) == ((["path"], False) if vault_mode else (["file_path"], True))
+    misspelled = {"type": "file", "options": {"file_path": str(tmp_path / "new"), "rotate": "1"}}
+    request = node.request("update", "sys/audit/new", misspelled, lenient=True)
+    if vault_mode:
+        assert "no option rotate" in (await node.core.handle(request)).warnings[0]
+    else:
+        with pytest.raises(InvalidArgument, match="no such option"):
+            await node.core.handle(request)
+    await node.devices.close()
+
+
+async def test_line_options_need_feature_level_3(tmp_path: Path) -> None:
+    node = await AuditedNode(scan_inline, None).bootstrap()
+    await set_level(node, FeatureLevel.V0_3)
+    with pytest.raises(FailedPrecondition, match="hmac_accessor"):
+        await node.ask(
+            "update", "sys/audit/file", {"options": {"file_path": str(tmp_path / "a"), "hmac_accessor": "0"}}
+        )
