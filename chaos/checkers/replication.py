@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from holdfast.chaos.checkers.contract import Evidence, Verdict
 from holdfast.chaos.checkers.simple import SHOWN_MAX
-from holdfast.chaos.history import FINAL, Entry, Operation, operations
+from holdfast.chaos.history import FINAL, NEMESIS, Entry, Operation, operations
 
 
 @dataclass(frozen=True)
@@ -16,9 +16,13 @@ class CopiedIsKept:
     """Checks that every write that the primary reported as replicated is on the secondary after a failover.
 
     Every other acknowledged write must be there too, or be listed as unsent by the cluster that accepted it.
+
+    disks_lost: the name of a fault that destroys the primary's disks. Of the writes before it, only those that were
+        reported as replicated had another copy. Later reports count the entries of another history, and are ignored.
     """
 
     name: str = "copied-is-kept"
+    disks_lost: str = ""
 
     def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
         done = [operation for operation in operations(entries) if operation.outcome == "ok"]
@@ -27,7 +31,11 @@ class CopiedIsKept:
             return Verdict(self.name, None, "the final contents of both clusters were not read")
         replicated, unsent = (lists[path] for path in sorted(lists, key=lambda path: path.startswith("sys/")))
         written = {operation.invoke.key: operation for operation in done if operation.invoke.f == "write"}
-        reported = _reported(done, written)
+        losses = [e.index for e in entries if (e.process, e.f, e.value) == (NEMESIS, "inject", self.disks_lost)]
+        before_loss = [operation for operation in done if operation.invoke.index < losses[0]] if losses else []
+        reported = _reported(before_loss if losses else done, written)
+        destroyed = {operation.invoke.key for operation in before_loss} - reported - replicated
+        written = {key: operation for key, operation in written.items() if key not in destroyed}
         broken = {
             "reported as replicated but missing": sorted(reported - replicated),
             "missing and not listed as unsent": sorted(written.keys() - replicated - unsent),

@@ -91,13 +91,13 @@ def leave_behind(world: World, target: Target = "follower") -> Injection:
 
 @fault("take a disk image of {target}")
 def take_image(world: World, target: Target) -> Injection:
-    """Stop a node, copy its disk as a machine backup would, and restart it."""
+    """Stop the nodes, copy their disks as a machine backup would, and restart them."""
     targets = resolve(world, target)
     for node_id in targets:
         world.cluster.stop(node_id)
         shutil.rmtree(_image(world, node_id), ignore_errors=True)
         shutil.copytree(world.cluster.nodes[node_id].data_dir, _image(world, node_id))
-        restart_nodes(world, [node_id])
+    restart_nodes(world, targets)
     return Injection(targets)
 
 

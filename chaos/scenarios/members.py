@@ -14,6 +14,7 @@ from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.workload.replicated_writes import ReplicatedWrites
 
 TWICE = clone("follower")
+OLDER_DISKS = restore_image("all")
 
 SCENARIOS = [
     Scenario(
@@ -67,6 +68,27 @@ SCENARIOS = [
             at(24, do("the other cluster is promoted", promote_second_cluster)),
         ],
         duration_s=32,
+        node_config={"workers": 1},
         invariants=[CopiedIsKept(), DecryptsAfterRotations(), NothingReadable(), NoUnexpectedEnd()],
+    ),
+    # The primary has time to write past the secondary's position, so that its log looks like a continuation.
+    Scenario(
+        name="primary-from-older-disks",
+        summary="A primary restarts from old disk images and accepts writes; then the secondary is promoted.",
+        workload=[ReplicatedWrites()],
+        timeline=[
+            at(2, take_image("all"), until=2.1),
+            at(7, OLDER_DISKS, until=8),
+            at(7.5, part_sites(), until=26),
+            at(32, do("the other cluster is promoted", promote_second_cluster)),
+        ],
+        duration_s=40,
+        node_config={"workers": 1},
+        invariants=[
+            CopiedIsKept(disks_lost=OLDER_DISKS.name),
+            DecryptsAfterRotations(),
+            NothingReadable(),
+            NoUnexpectedEnd(),
+        ],
     ),
 ]

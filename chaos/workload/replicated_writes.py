@@ -1,8 +1,8 @@
 """The replication workload: writes that are replicated to a second cluster.
 
-Clients write to whichever cluster accepts writes, while the primary is polled for replication progress. Every write
-that the primary reported as replicated must survive a failover. The data key is rotated throughout, in whichever
-cluster is a primary.
+Clients write to whichever cluster accepts writes, half of them in a namespace, while the primary is polled for
+replication progress. Every write that the primary reported as replicated must survive a failover. The data key is
+rotated throughout, in whichever cluster is a primary.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from holdfast.client.replication import DR, change
 
 HERE, ELSEWHERE = "here", "elsewhere"
 FOLDER = "copied"
+NAMESPACES = ("", "team")
 UNSENT = f"{DR}/unsent"
 SYNC_TIMEOUT_S = 60.0
 PAUSE_S = 0.1
@@ -51,6 +52,9 @@ class ReplicatedWrites:
         world.elsewhere = secondary = world.cluster.start_second_cluster("copy", self.nodes)
         with world.cluster.client(timeout_s=30.0) as client:
             client.keys.configure_rotation(keep_terms=1)  # so that every rotation starts a re-encryption
+            for namespace in filter(None, NAMESPACES):
+                client.logical.write(f"sys/namespaces/{namespace}", {})
+                client.logical.write(f"{namespace}/sys/mounts/secret", {"type": "kv", "options": {"version": "2"}})
             client.logical.write(f"{DR}/primary/enable", {})
             activation = client.logical.write(f"{DR}/primary/secondary-token", {"id": "copy"}).data or {}
         with secondary.client(timeout_s=30.0) as client:
@@ -98,11 +102,12 @@ class ReplicatedWrites:
         process = f"{self.name}-{number}"
         rng = world.rng("workload", process)
         names = (f"{number}-{count}" for count in itertools.count())
+        namespace = NAMESPACES[number % len(NAMESPACES)]
         for site, cluster in itertools.cycle(((HERE, world.cluster), (ELSEWHERE, _other(world)))):
             if stop.wait(PAUSE_S):
                 return
             node_id = rng.choice(sorted(cluster.nodes))
-            with cluster.client(node_id, timeout_s=self.timeout_s, max_retries=0) as client:
+            with cluster.client(node_id, timeout_s=self.timeout_s, max_retries=0, namespace=namespace) as client:
                 written: object = True
                 while written is not None:
                     if stop.wait(rng.uniform(0.5, 1.5) / self.rate):
@@ -155,15 +160,21 @@ def _status(cluster: Cluster) -> dict[str, Any]:
 
 def _wrong_values(world: World) -> list[str]:
     """Read every secret of the promoted cluster, and return the names of those that differ from what was written."""
-    with _other(world).client(timeout_s=30.0) as client:
-        values = {name: client.kv.get(f"{FOLDER}/{name}").data for name in client.kv.list(FOLDER)}
+    values: dict[str, object] = {}
+    for namespace in NAMESPACES:
+        with _other(world).client(timeout_s=30.0, namespace=namespace) as client:
+            values |= {name: client.kv.get(f"{FOLDER}/{name}").data for name in client.kv.list(FOLDER)}
     return sorted(name for name, value in values.items() if value != {"v": f"{_marker(world)}-{name}"})
 
 
 def _names(cluster: Cluster, path: str) -> list[str]:
     """Return the names of the stored secrets or, if `path` is UNSENT, of the unreplicated secrets."""
-    with cluster.client(timeout_s=30.0) as client:
-        if path != UNSENT:
-            return sorted(client.kv.list(FOLDER))
-        unsent = (client.logical.read(path).data or {})["secrets"]
+    if path == UNSENT:
+        with cluster.client(timeout_s=30.0) as client:
+            unsent = (client.logical.read(path).data or {})["secrets"]
         return sorted(secret["path"].rpartition("/")[2] for secret in unsent)
+    names: list[str] = []
+    for namespace in NAMESPACES:
+        with cluster.client(timeout_s=30.0, namespace=namespace) as client:
+            names += client.kv.list(FOLDER)
+    return sorted(names)

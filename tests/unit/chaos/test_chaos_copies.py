@@ -5,7 +5,7 @@ import pytest
 from holdfast.chaos.checkers.contract import Evidence
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
 from holdfast.chaos.clock import Clock
-from holdfast.chaos.history import History
+from holdfast.chaos.history import NEMESIS, History
 
 
 def judge(there: list[str], unsent: list[str], *, copied: int = 2) -> bool | None:
@@ -38,6 +38,33 @@ def judge(there: list[str], unsent: list[str], *, copied: int = 2) -> bool | Non
 )
 def test_the_checker_of_copies(there: list[str], unsent: list[str], copied: int, ok: bool | None) -> None:
     assert judge(there, unsent, copied=copied) is ok
+
+
+@pytest.mark.parametrize(
+    ("there", "unsent", "ok"),
+    [
+        (["replicated"], ["after"], True),
+        (["replicated", "unreported"], ["after"], True),
+        (["replicated"], [], False),
+        (["after"], [], False),
+        (["after"], ["replicated"], False),
+    ],
+)
+def test_only_unreported_writes_may_be_lost_with_the_primarys_disks(there, unsent, ok) -> None:
+    history = History(None, Clock())
+
+    def done(f: str, key: str = "", value: object = None, process: str = "client") -> None:
+        history.complete(history.invoke(process, f, key=key), "ok", value=value)
+
+    done("write", "replicated")
+    done("copied", value={"written": 5, "copied": 5})
+    done("write", "unreported")
+    history.note(NEMESIS, "inject", value="older disks")
+    done("write", "after")
+    done("copied", value={"written": 3, "copied": 0})
+    done("list", "copied", there, "final-copies")
+    done("list", "sys/replication/dr/unsent", unsent, "final-copies")
+    assert CopiedIsKept(disks_lost="older disks").check(history.entries, Evidence(None, {})).ok is ok
 
 
 @pytest.mark.parametrize(
