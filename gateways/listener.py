@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from holdfast.core.http_settings import DEFAULT_SETTINGS, HttpSettings
-from holdfast.gateways.asgi import App, Receive, Scope, Send
+from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.azure.requests import is_azure_path
 from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, VAULT_MODE
@@ -26,6 +26,16 @@ from holdfast.gateways.vault.cors import serve_with_cors
 
 FLUSH_S = 0.5
 """How long shutdown waits for the last responses to be sent."""
+
+
+_VAULT_MODE_HEADER = b"x-holdfast-vault-mode"
+"""With this header, the agent asks `sys/health` for the mode before it has a token."""
+
+
+async def _announce_vault_mode(send: Send, event: Event) -> None:
+    if event["type"] == "http.response.start":
+        event = {**event, "headers": [*event["headers"], (_VAULT_MODE_HEADER, b"true")]}
+    await send(event)
 
 
 class Gateways:
@@ -78,6 +88,8 @@ class Gateways:
                 return
             if self._is_vault_mode is not None and await self._is_vault_mode():
                 VAULT_MODE.set(True)
+                if scope["path"] == "/v1/sys/health" and (_VAULT_MODE_HEADER, b"?") in scope["headers"]:
+                    send = partial(_announce_vault_mode, send)
             if settings.allowed_origins:
                 await serve_with_cors(self._vault, settings, scope, receive, send)
             else:

@@ -10,6 +10,7 @@ import contextlib
 import dataclasses
 import json
 import logging
+import math
 import os
 import secrets
 import signal
@@ -24,10 +25,12 @@ from holdfast.client.agent.certificates import IncompleteCertificate
 from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.agent.extra_files import ExtraFiles
 from holdfast.client.agent.login import Login
-from holdfast.client.agent.program import Child, run_template_command
+from holdfast.client.agent.persistence import PersistentCache
+from holdfast.client.agent.program import Child, connection_variables, run_template_command
+from holdfast.client.agent.quiescence import Quiescence
 from holdfast.client.agent.secrets import Secrets
 from holdfast.client.agent.settings import AgentSettings, Sink, TemplateSettings
-from holdfast.client.agent.templates import AgentTemplate, FileWrite, Rendering
+from holdfast.client.agent.templates import AgentTemplate, FileWrite, Rendering, TemplateFailed
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
 from holdfast.client.foreground import ignored
@@ -70,6 +73,9 @@ def _unix_s() -> float:
 class Agent:
     """The agent. `config` says how to reach the cluster; its token is used if no auth method is configured.
 
+    like_vault: the connection settings as Vault Agent would read them. They replace `config` if the cluster that they
+    lead to is in Vault mode.
+
     Raises one LocalError that lists `settings.problems` and every unusable template, auth method and TLS file, before
     any secret is read or any file is written.
     """
@@ -80,11 +86,16 @@ class Agent:
         config: ClientConfig,
         environment: Mapping[str, str],
         *,
+        like_vault: ClientConfig | None = None,
         clock: Callable[[], float] = elapsed_s,
         wall_clock: Callable[[], float] = _unix_s,
     ) -> None:
         self._settings = settings
+        self._environment = environment
+        self._like_vault = None if like_vault == config else like_vault
+        self._vault_mode: bool | None = None
         self._clock = clock
+        self._unix_offset_s = wall_clock() - clock()
         self._wakeup = ChangeSignal()
         self._stopped = 0
         problems = list(settings.problems)
@@ -126,7 +137,7 @@ class Agent:
         self._extra_files = ExtraFiles()
         self._needs_certificate = settings.skip_verify
         self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
-        self._token_due_s = 0.0
+        self._token_due_s = 0.0 if self._wants_token else math.inf
         self._token_s = 0.0
         self._failures = 0
         self._logging_in = False
@@ -135,6 +146,9 @@ class Agent:
         self._interruptible = False
         self._reload_requested = False
         self._public: set[str] = set()
+        self._waits = {id(spec): Quiescence(*spec.wait_s) for spec in settings.templates if spec.wait_s}
+        self._persistent = None if settings.proxy.persist is None else PersistentCache(settings.proxy.persist)
+        self._inherited: Mapping[str, Any] | None = None
 
     # --- main loop
 
@@ -149,6 +163,8 @@ class Agent:
             signal.signal(number, self._signalled)
         with self._pid_file():
             try:
+                self._inherited = None if self._persistent is None else self._persistent.load()
+                self._select_cluster()
                 self._listen()
                 return self._until_stopped()
             finally:
@@ -156,6 +172,7 @@ class Agent:
                     self._child.stop()  # first, because it may use the proxy until it exits
                 if self._proxy is not None:
                     self._proxy.close()
+                self._persist()
                 self._secrets.close()
                 self._client.close()
 
@@ -171,6 +188,7 @@ class Agent:
             own=lambda: self._client.token,
             ended=self._on_token_invalid,
             quits=lambda: os.kill(os.getpid(), signal.SIGTERM),
+            cache_changed=(lambda: None) if self._persistent is None else self._wakeup.set,
         )
 
     def _count(self, name: str) -> None:
@@ -197,6 +215,7 @@ class Agent:
         while True:
             self._wakeup.clear()
             code = self._run_once()
+            self._persist()
             if code is not None:
                 return code
             self._wakeup.wait(max(0.0, min(self._next_s() - self._clock(), WAIT_S_MAX)))
@@ -214,8 +233,13 @@ class Agent:
         self._logging_in = True
         try:
             with self._allow_interrupt():
+                if self._failures or not self._wants_token:
+                    self._select_cluster()
                 self._trust_node()
+                self._take_over()
                 self._keep_token()
+                if self._wants_token:
+                    self._like_vault = None  # never change clusters after a login
                 self._logging_in = False
                 problem = self._write_pending_sinks()
             self._render_all()
@@ -247,7 +271,9 @@ class Agent:
             self._count("auth.failure")
             exits = self._settings.method.exits
         else:
-            exits = self._settings.exits and self._failures > self._settings.retries
+            exits = self._settings.exits and (
+                isinstance(error, TemplateFailed) or self._failures > self._settings.retries
+            )
         if exits:
             raise error
 
@@ -257,8 +283,9 @@ class Agent:
             method = self._settings.method
             low, high = (method.min_backoff_s, method.max_backoff_s) if method else (1.0, WAIT_S_MAX)
             wait_s = min(low * (1 << min(self._failures - 1, 16)), high, WAIT_S_MAX)
-            return self._clock() + wait_s * _uniform(0.75, 1.0)  # jitter
-        return min(self._token_due_s, self._secrets.due_s)
+            due_s = self._clock() + wait_s * _uniform(0.75, 1.0)  # jitter
+            return min([due_s, *(wait.due_s for wait in self._waits.values() if wait.due_s > self._clock())])
+        return min(self._token_due_s, self._secrets.due_s, *(wait.due_s for wait in self._waits.values()))
 
     def _signalled(self, number: int, _frame: object) -> None:
         self._wakeup.set()
@@ -301,10 +328,93 @@ class Agent:
         config = trust_presented_certificate(self._config)
         self._needs_certificate = False
         if config != self._client_config:
-            previous, self._client_config = self._client, config
-            self._client = Client(dataclasses.replace(config, token=previous.token))
-            self._secrets.use_client(self._client)
-            previous.close()
+            self._replace_client(config, self._client.token)
+
+    def _replace_client(self, config: ClientConfig, token: str) -> None:
+        previous, self._client = self._client, Client(dataclasses.replace(config, token=token))
+        self._client_config = config
+        self._secrets.use_client(self._client)
+        previous.close()
+
+    # --- Vault mode
+
+    def _ask_vault_mode(self, config: ClientConfig) -> bool | None:
+        from holdfast.client.agent.vault_mode import ask_vault_mode
+
+        return ask_vault_mode(config, self._environment, verify=not self._settings.skip_verify)
+
+    def _select_cluster(self) -> None:
+        """Switch to Vault Agent's reading of the connection settings, if it leads to a cluster in Vault mode."""
+        if self._like_vault is None or (is_on := self._ask_vault_mode(self._like_vault)) is None:
+            return
+        config, self._like_vault = self._like_vault, None
+        if not is_on:
+            return
+        log.info("using %s, which is in Vault mode, as Vault Agent would", ", ".join(config.targets))
+        self._vault_mode = True
+        self._config = dataclasses.replace(config, wrap_ttl_s=0, token=self._config.token)
+        self._replace_client(self._config, self._config.token)
+        self._needs_certificate = self._settings.skip_verify
+        if self._login is not None:
+            self._login.use(config)
+        if self._proxy is not None:
+            self._proxy.close()
+            self._listen()
+
+    def _in_vault_mode(self) -> bool:
+        """Return whether the agent's cluster is in Vault mode. Its first response holds until the agent restarts."""
+        if self._vault_mode is None:
+            self._vault_mode = self._ask_vault_mode(self._config)
+            if self._vault_mode is False and self._waits:
+                log.warning("template.wait is ignored, because the cluster is not in Vault mode")
+        return bool(self._vault_mode)
+
+    # --- cache.persist
+
+    def _owner(self) -> list[Any]:
+        """Identify the cluster and the login. A saved token is never sent to another cluster."""
+        method = self._settings.method
+        login = method and [method.type, method.mount, method.namespace, str(method.config.get("role", ""))]
+        return [sorted(self._config.targets), self._config.namespace, login]
+
+    def _persist(self) -> None:
+        if self._persistent is None or self._inherited is not None or (self._wants_token and not self._client.token):
+            return
+        cache = None if self._proxy is None else self._proxy.cache
+        self._persistent.save(
+            {
+                "owner": self._owner(),
+                "token": self._client.token,
+                "secrets": self._secrets.export(self._unix_offset_s),
+                "responses": [] if cache is None else cache.export(self._unix_offset_s),
+            }
+        )
+
+    def _take_over(self) -> None:
+        """Continue with the token and the leases that an earlier agent saved, if valid. Raises HoldfastError."""
+        if (state := self._inherited) is None or self._persistent is None:
+            return
+        if state["owner"] == self._owner() and self._adopt_token(state["token"]):
+            self._secrets.restore(state["secrets"], self._unix_offset_s)
+            if self._proxy is not None and self._proxy.cache is not None:
+                self._proxy.cache.restore(state["responses"], self._unix_offset_s)
+            self._persistent.imported()
+            log.info("took over the token and the leases in the persistent cache")
+        self._inherited = None
+
+    def _adopt_token(self, token: str) -> bool:
+        """Use a saved token instead of logging in, and return whether it is usable. Raises HoldfastError."""
+        if self._login is None:
+            return token == self._client.token
+        try:
+            with Client(dataclasses.replace(self._client_config, token=token)) as client:
+                data = client.logical.read("auth/token/lookup-self").data or {}
+        except (Unauthenticated, PermissionDenied):
+            return False
+        self._client.token = token
+        self._schedule_renewal({"lease_duration": data.get("ttl", 0), "renewable": data.get("renewable", False)})
+        self._pending_sinks = list(self._settings.sinks)
+        return True
 
     # --- the token
 
@@ -375,6 +485,8 @@ class Agent:
         with self._allow_interrupt():
             self._secrets.begin()
             renderings, problems = self._render_templates()
+            if self._waits and self._in_vault_mode():
+                renderings = [rendering for rendering in renderings if self._is_due(rendering)]
         self._secrets.end(all_filled=not problems)
         changed_extra_files = self._write_extra_files(renderings, problems)
         commands: dict[str, TemplateSettings] = {}
@@ -392,9 +504,11 @@ class Agent:
             if changed and spec.command:
                 commands.setdefault(str(spec.command), spec)
         for spec in commands.values():
-            run_template_command(spec)
+            succeeded = run_template_command(spec, self._command_environment())
+            if not succeeded and self._settings.exits and not self._settings.once and self._in_vault_mode():
+                problems.append(TemplateFailed(f"the command for {spec.destination} failed."))
         if problems:
-            raise problems[0]
+            raise next((problem for problem in problems if isinstance(problem, TemplateFailed)), problems[0])
         if self._child is not None:
             variables = {rendering.spec.variable: rendering.text for rendering in renderings if rendering.spec.variable}
             if done := self._child.have(variables):
@@ -402,6 +516,15 @@ class Agent:
             elif self._files_changed:
                 self._child.files_changed()
             self._files_changed = False
+
+    def _is_due(self, rendering: Rendering) -> bool:
+        wait = self._waits.get(id(rendering.spec))
+        return wait is None or wait.admits(rendering, self._clock())
+
+    def _command_environment(self) -> dict[str, str]:
+        settings = self._settings
+        own = connection_variables(self._config, ca_directory=settings.ca_directory, skip_verify=settings.skip_verify)
+        return {**own, **os.environ}
 
     def _render_templates(self) -> tuple[list[Rendering], list[HoldfastError]]:
         """Render every template in memory. Return the results, and the errors of the templates that failed."""

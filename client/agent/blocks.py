@@ -29,12 +29,8 @@ _STRICT_BLOCKS = frozenset(("template", "env_template", "exec"))
 """The blocks in which Vault Agent, too, rejects an unknown setting: a misspelled `perms` would expose a secret."""
 
 _IGNORED: Mapping[str, str] = {
-    "cache.persist": "new leases are obtained after each start",
     "disable_mlock": "the agent never locks its memory",
-    "log_file": "the log goes to standard error, for the service manager to collect",
-    "log_format": "the log is always plain text",
     "telemetry": "a listener serves the agent's metrics at /agent/v1/metrics",
-    "template.error_fatal": "template_config.exit_on_retry_failure decides whether an error stops the agent",
 }
 """Why a setting has no effect. Other unknown settings are ignored with a warning too."""
 
@@ -243,6 +239,10 @@ class Block:
         """Return the raw settings of the nested `config` block."""
         return {item.key: _plain(item.value) for _, item in self.inner("config")._items}  # noqa: SLF001
 
+    def has_text(self, name: str) -> bool:
+        """Return whether a setting that may also be a block is given as a string."""
+        return any(item.key == name and isinstance(item.value.value, str) for _, item in self._items)
+
     def refuse(self, what: str) -> None:
         """Record a configuration error at this block's position."""
         self._blocks.refuse(self._at, f"{self._name}: {what}")
@@ -275,7 +275,7 @@ def _elements(value: Value) -> Sequence[Value]:
     return value.value if isinstance(value.value, list) else [value]
 
 
-_LABELLED = frozenset(("env_template", "listener", "method", "sink"))
+_LABELLED = frozenset(("env_template", "listener", "method", "persist", "sink"))
 """Blocks that have a label. In JSON, the label is an object key."""
 
 

@@ -29,6 +29,7 @@ def write(
     """Make the file contain `text`, and return whether it changed. Raises LocalError.
 
     mode: the file mode. If None, an existing file keeps its mode.
+    user, group: the owner. Where empty, an existing file keeps its own, as far as this process may set it.
     backup: keep a copy of the previous content.
     makes_folders: create missing parent directories.
     """
@@ -59,13 +60,13 @@ def _write(
     ):
         return False
     if backup and existing is not None and before is not None:
-        _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned)
-    _put(path, content, mode, owned)
+        _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned, existing)
+    _put(path, content, mode, owned, existing)
     return True
 
 
-def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int]) -> None:
-    """Replace the file atomically."""
+def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int], inherited: os.stat_result | None) -> None:
+    """Replace the file atomically. inherited: has the owner and group to use where `owned` names none."""
     partial = path.with_name(f".{path.name}.{os.getpid()}.new")
     with contextlib.suppress(FileNotFoundError):
         partial.unlink()
@@ -74,6 +75,9 @@ def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int]) -> None:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
             file.flush()
+            for ids in () if inherited is None else ((-1, inherited.st_gid), (inherited.st_uid, -1)):
+                with contextlib.suppress(OSError):  # only root can give a file away
+                    os.fchown(file.fileno(), *ids)
             if owned != (-1, -1):
                 os.fchown(file.fileno(), *owned)
             os.fchmod(file.fileno(), mode)  # last, so that the file is private until now

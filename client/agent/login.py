@@ -42,6 +42,8 @@ class Login:
                 f"auto_auth.method: the type {method.type} is not supported; use one of {', '.join(sorted(_METHODS))}.",
                 field="config",
             )
+        if method.type in ("azure", "gcp") and method.config.get("path"):
+            spec = _BY_JWT  # a file with the identity token
         self._data, accepted, required = spec
         if unknown := sorted(method.config.keys() - {*accepted, *required}):
             log.warning(
@@ -52,6 +54,11 @@ class Login:
             )
         if missing := [name for name in required if not method.config.get(name)]:
             raise LocalError(f"auto_auth.method: {method.type} needs {' and '.join(missing)}.", field="config")
+        self.use(config)
+
+    def use(self, config: ClientConfig) -> None:
+        """Log in at this cluster from now on."""
+        method = self.method
         namespace = method.namespace.strip("/") or config.namespace
         self._config = dataclasses.replace(config, token="", namespace=namespace, wrap_ttl_s=0)
         if method.type == "cert" and "client_cert" in method.config:
@@ -184,6 +191,18 @@ def _aws(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: A
     return "login", signed_request(settings)
 
 
+def _azure(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
+    from holdfast.client.agent import cloud_logins
+
+    return "login", cloud_logins.azure(config, cloud_logins.send)
+
+
+def _gcp(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
+    from holdfast.client.agent import cloud_logins
+
+    return "login", cloud_logins.gcp(config, cloud_logins.send)
+
+
 def _github(login: Login, config: Config) -> tuple[str, dict[str, str]]:  # noqa: ARG001  (as the others)
     return "login", {"token": login.read_file("token_file_path")}
 
@@ -227,9 +246,11 @@ _METHODS: Mapping[str, _MethodType] = {
         ("role_id_file_path",),
     ),
     "aws": _MethodType(_aws, ("type", "role", "region", "header_value", "access_key", "secret_key", "session_token")),
-    "azure": _BY_JWT,
+    "azure": _MethodType(
+        _azure, ("object_id", "client_id", "scope", "authenticate_from_environment"), ("role", "resource")
+    ),
     "cert": _MethodType(_certificate, ("name", "ca_cert", "client_cert", "client_key")),
-    "gcp": _BY_JWT,
+    "gcp": _MethodType(_gcp, ("credentials", "service_account", "project", "jwt_exp"), ("type", "role")),
     "github": _MethodType(_github, required=("token_file_path",)),
     "jwt": _BY_JWT,
     "kerberos": _MethodType(_kerberos, ("service", "keytab_path", "krb5conf_path")),

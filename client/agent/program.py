@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Mapping
 
 from holdfast.client.agent.settings import Program, TemplateSettings
+from holdfast.client.config import ClientConfig
 from holdfast.client.foreground import ignoring, is_in_foreground
 from holdfast.client.local_errors import LocalError
 
@@ -138,11 +139,11 @@ class Child:
             self._ended()
 
 
-def run_template_command(one: TemplateSettings) -> None:
-    """Run a template's command after its file changed. A failure is only logged, since the file is correct."""
+def run_template_command(one: TemplateSettings, environment: Mapping[str, str] | None = None) -> bool:
+    """Run a template's command after its file changed, and return whether it succeeded. A failure is logged."""
     shell = isinstance(one.command, str)
     try:
-        with subprocess.Popen(one.command, shell=shell, process_group=0) as process:  # noqa: S603
+        with subprocess.Popen(one.command, shell=shell, env=environment, process_group=0) as process:  # noqa: S603
             try:
                 code = process.wait(one.command_s)
             except BaseException:
@@ -150,9 +151,24 @@ def run_template_command(one: TemplateSettings) -> None:
                 raise
     except (OSError, subprocess.TimeoutExpired) as problem:
         log.error("the command for %s failed: %s", one.destination, type(problem).__name__)
-        return
+        return False
     if code:
         log.error("the command for %s exited with code %d", one.destination, code)
+    return not code
+
+
+def connection_variables(config: ClientConfig, *, ca_directory: str, skip_verify: bool) -> dict[str, str]:
+    """Return the variables with which a template's command reaches the agent's cluster. They include no token."""
+    variables = {
+        "VAULT_ADDR": config.url(config.targets[0]),
+        "VAULT_CACERT": config.ca_file,
+        "VAULT_CAPATH": ca_directory,
+        "VAULT_CLIENT_CERT": config.client_cert_file,
+        "VAULT_CLIENT_KEY": config.client_key_file,
+        "VAULT_TLS_SERVER_NAME": config.tls_server_name,
+        "VAULT_SKIP_VERIFY": "true" if skip_verify else "",
+    }
+    return {name: str(value) for name, value in variables.items() if value}
 
 
 def _group_is_running(group: int) -> bool:

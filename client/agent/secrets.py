@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -206,6 +207,33 @@ class Secrets:
         self._cache = {
             key: entry for key, entry in self._cache.items() if not entry.lease_id and not entry.value.get("Auth")
         }
+
+    def export(self, offset_s: float) -> list[dict[str, Any]]:
+        """Return the leased secrets as JSON values. offset_s: converts a clock time to Unix time."""
+        return [
+            {
+                "path": path,
+                "parameters": dict(parameters),
+                "value": entry.value,
+                "due_s": entry.due_s + offset_s,
+                "ends_s": entry.ends_s + offset_s,
+            }
+            for (path, parameters), entry in self._cache.items()
+            if entry.lease_id and not entry.value["Auth"]
+        ]
+
+    def restore(self, exported: Iterable[Mapping[str, Any]], offset_s: float) -> None:
+        """Add the secrets that another agent exported. Renewable ones are due at once, in case they were revoked."""
+        for entry in exported:
+            value = entry["value"]
+            self._cache[entry["path"], tuple(sorted(entry["parameters"].items()))] = _CachedSecret(
+                value,
+                due_s=-math.inf if value["Renewable"] else entry["due_s"] - offset_s,
+                lease_id=value["LeaseID"],
+                lease_s=value["LeaseDuration"],
+                ends_s=entry["ends_s"] - offset_s,
+                renewable=value["Renewable"],
+            )
 
     def forget_certificate(self, incomplete: IncompleteCertificate) -> None:
         """Evict a certificate that came from a destination file, so that a new one is issued."""

@@ -58,6 +58,8 @@ class TemplateSettings:
     command: run when the output changes; a string is passed to a shell.
     sandbox: if set, the only directory from which `file` may read.
     denied_functions: patterns of the functions that the template may not call.
+    wait_s: the minimum and maximum delay of a changed output, if any.
+    error_fatal: whether an error in the template itself can stop the agent.
     """
 
     source: str = ""
@@ -76,6 +78,8 @@ class TemplateSettings:
     makes_folders: bool = True
     sandbox: str = ""
     denied_functions: Sequence[str] = ()
+    wait_s: tuple[float, float] | None = None
+    error_fatal: bool = True
 
     @property
     def name(self) -> str:
@@ -98,6 +102,23 @@ class Program:
 
 
 @dataclass(frozen=True)
+class LogSettings:
+    """The log. rotate_bytes, rotate_s: 0 for no limit. max_files: the rotated files to keep; 0 for all, -1 for none."""
+
+    level: str = ""
+    format: str = ""
+    file: str = ""
+    rotate_bytes: int = 0
+    rotate_s: float = 86_400.0
+    max_files: int = 0
+
+    @property
+    def is_json(self) -> bool:
+        """Whether each line is a JSON object."""
+        return self.format.lower() == "json"
+
+
+@dataclass(frozen=True)
 class AgentSettings:
     """The agent's whole configuration.
 
@@ -117,7 +138,7 @@ class AgentSettings:
     proxy: ProxySettings = field(default_factory=ProxySettings)
     pid_file: str = ""
     once: bool = False
-    log_level: str = ""
+    log: LogSettings = field(default_factory=LogSettings)
     interval_s: float = 300.0
     renew_at: float = 0.9
     exits: bool = False
@@ -148,6 +169,7 @@ _TEMPLATE = {
     "error_on_missing_key": ("strict", boolean),
     "left_delimiter": ("left", text),
     "right_delimiter": ("right", text),
+    "error_fatal": ("error_fatal", boolean),
     "backup": ("backup", boolean),
     "create_dest_dirs": ("makes_folders", boolean),
     "sandbox_path": ("sandbox", text),
@@ -183,7 +205,14 @@ _SINK = {
 _TOP = {
     "pid_file": ("pid_file", text),
     "exit_after_auth": ("once", boolean),
-    "log_level": ("log_level", text),
+}
+_LOG = {
+    "log_level": ("level", text),
+    "log_format": ("format", text),
+    "log_file": ("file", text),
+    "log_rotate_bytes": ("rotate_bytes", lambda value: int(number(value))),
+    "log_rotate_duration": ("rotate_s", duration),
+    "log_rotate_max_files": ("max_files", lambda value: -1 if str(value) == "-1" else int(number(value))),
 }
 _SIGNALS = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGKILL")
 
@@ -202,7 +231,7 @@ def parse_files(sources: Mapping[str, str]) -> AgentSettings:
     Raises LocalError for a syntax error."""
     blocks = Blocks(sources)
     top = blocks.top()
-    top_values = top.settings(_TOP)
+    top_values = top.settings(_TOP) | {"log": LogSettings(**top.settings(_LOG))}
     method, sinks = _auto_auth(top)
     program = _program(top)
     templates = [*_templates(top), *_variables(top)]
@@ -280,10 +309,25 @@ def _templates(top: Block) -> list[TemplateSettings]:
             exec_block.ends()
         if not values.get("destination"):
             block.refuse("destination is missing")
-        block.ends("wait")  # changes are always written immediately, one file at a time
+        values["wait_s"] = _wait(block)
+        block.ends()
         if _has_source(block, values):
             templates.append(TemplateSettings(**values))
     return templates
+
+
+def _wait(template: Block) -> tuple[float, float] | None:
+    """Read `wait`, a block or the string MIN:MAX. The maximum defaults to four times the minimum."""
+    if template.has_text("wait"):
+        parse = lambda value: dict(zip(("min", "max"), map(duration, value.split(":")), strict=False))  # noqa: E731
+        values = template.settings({"wait": ("wait", parse)}).get("wait", {})
+    else:
+        block = template.inner("wait")
+        values = block.settings({"min": ("min", duration), "max": ("max", duration), "enabled": ("enabled", boolean)})
+        block.ends()
+    if not values.get("min") or not values.get("enabled", True):
+        return None
+    return values["min"], values.get("max") or 4 * values["min"]
 
 
 def _variables(top: Block) -> list[TemplateSettings]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -63,6 +64,10 @@ class Rendering:
     writes: tuple[FileWrite, ...]
 
 
+class TemplateFailed(LocalError):
+    """A template failed although it got all its data, as for a missing key. Retrying at once cannot help."""
+
+
 class AgentTemplate:
     """A configured template, bound to its sources of data. Raises LocalError if it cannot be read or parsed."""
 
@@ -74,6 +79,7 @@ class AgentTemplate:
         self._wall_clock = wall_clock
         self._scratch = consul_template.new_scratch()
         self._writes: list[FileWrite] = []
+        self._lacks_data = False
         functions: dict[str, Function] = {
             **FUNCTIONS,
             "secret": secrets.secret,
@@ -89,6 +95,7 @@ class AgentTemplate:
             "timestamp": self._timestamp,
             "writeToFile": self._write_to_file,
         }
+        functions |= {name: self._noting_failure(functions[name]) for name in ("secret", "secrets", "pkiCert", "file")}
         denied = [name for name in functions if any(fnmatchcase(name, pattern) for pattern in spec.denied_functions)]
         functions |= dict.fromkeys(denied, _deny)
         try:
@@ -104,14 +111,26 @@ class AgentTemplate:
     def render(self) -> Rendering:
         """Render the template without writing any file. Raises LocalError, Unauthenticated or IncompleteCertificate."""
         self._scratch, self._writes = consul_template.new_scratch(), []
+        self._lacks_data = False
         try:
             text = self._template.render()
             to_bytes(text)
         except TemplateError as error:
-            raise LocalError(f"the template for {self._spec.name}: {error}", field="template") from None
+            kind = TemplateFailed if self._spec.error_fatal and not self._lacks_data else LocalError
+            raise kind(f"the template for {self._spec.name}: {error}", field="template") from None
         except UnicodeEncodeError:
             raise LocalError(f"the template for {self._spec.name}: a value is not valid Unicode") from None
         return Rendering(self._spec, text, tuple(self._writes))
+
+    def _noting_failure(self, fetch: Function) -> Function:
+        @functools.wraps(fetch)
+        def call(*arguments: Any) -> Any:
+            self._lacks_data = True
+            result = fetch(*arguments)
+            self._lacks_data = False
+            return result
+
+        return call
 
     def _require_variable(self, name: str) -> str:
         if not self._environment.get(name):

@@ -41,6 +41,7 @@ COMMANDS = {
     "plugin": f"{_HERE}.plugin:plugin",
     "policy": f"{_HERE}.policy:policy",
     "print": f"{_HERE}.print_token:print_",
+    "proxy": f"{_HERE}.agent:proxy",
     "read": f"{_HERE}.logical:read",
     "run": f"{_HERE}.run:run",
     "scan": f"{_HERE}.scan:scan",

@@ -16,6 +16,16 @@ class Change(NamedTuple):
 
 CHANGES: Sequence[Change] = (
     Change(
+        "agent's address",
+        "The `vault` block overrides environment variables, and the default port is 8200.",
+        "Variables override the block, and a URL has its scheme's port. The cluster at that address decides.",
+    ),
+    Change(
+        "agent's templates",
+        "`wait` has no effect, and a failed command is only logged.",
+        "`wait` delays changes, and with `exit_on_retry_failure` a failed command stops the agent.",
+    ),
+    Change(
         "sudo",
         "Snapshots, Raft status, `sys/key-status`, `auth/token/create-orphan` and some other paths need `sudo`.",
         "A path needs `sudo` only if it does in Vault, which adds the entries of the plug-in catalog.",

@@ -13,7 +13,7 @@ import logging
 import re
 import secrets
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -83,11 +83,17 @@ class LeaseCache:
     send: sends a request to the cluster; raises Unreachable.
     own: returns the agent's token, if the proxy uses it for requests.
     clock: returns seconds.
+    changed: called when entries may have been added, renewed or evicted.
     """
 
     def __init__(
-        self, send: Callable[[Request], ProxyResponse], own: Callable[[], str], clock: Callable[[], float]
+        self,
+        send: Callable[[Request], ProxyResponse],
+        own: Callable[[], str],
+        clock: Callable[[], float],
+        changed: Callable[[], None] = lambda: None,
     ) -> None:
+        self._changed = changed
         self._send = send
         self._own = own
         self._clock = clock
@@ -151,6 +157,20 @@ class LeaseCache:
             with self._lock:
                 self._entries.pop(key, None)
             self.forget(token=lease.token)
+        if due:
+            self._changed()
+
+    def export(self, offset_s: float) -> list[dict[str, Any]]:
+        """Return the entries as JSON values. offset_s: converts a clock time to Unix time."""
+        with self._lock:
+            return [_exported(key, lease, offset_s) for key, lease in self._entries.items()]
+
+    def restore(self, exported: Iterable[Mapping[str, Any]], offset_s: float) -> None:
+        """Add the entries that another agent exported. They are renewed at once, which evicts the revoked ones."""
+        with self._lock:
+            for entry in exported:
+                self._add(bytes.fromhex(entry["key"]), _restored(entry, offset_s))
+        self._wakeup.set()
 
     def close(self) -> None:
         """Stop renewing."""
@@ -194,11 +214,15 @@ class LeaseCache:
                 return
             if len(self._entries) >= KEPT_MAX or self._closed.is_set():
                 return
-            self._entries[key if key not in self._entries else secrets.token_bytes(32)] = entry
-            if self._renewing is None:
-                self._renewing = threading.Thread(target=self._renew_all, daemon=True)
-                self._renewing.start()
+            self._add(key, entry)
         self._wakeup.set()
+        self._changed()
+
+    def _add(self, key: bytes, entry: _CachedLease) -> None:
+        self._entries[key if key not in self._entries else secrets.token_bytes(32)] = entry
+        if self._renewing is None:
+            self._renewing = threading.Thread(target=self._renew_all, daemon=True)
+            self._renewing.start()
 
     def _knows(self, token: str) -> bool:
         return bool(token) and (token == self._own() or any(lease.token == token for lease in self._entries.values()))
@@ -209,6 +233,7 @@ class LeaseCache:
             while gone := [key for key, lease in self._entries.items() if matches(lease)]:
                 tokens = {self._entries.pop(key).token for key in gone} - {""}
                 matches = lambda lease, tokens=tokens: lease.owner in tokens  # type: ignore[misc]  # noqa: E731
+        self._changed()
 
     def _revoked(self, match: re.Match[str], request: Request) -> None:
         """Evict the tokens or leases that a proxied request revoked."""
@@ -269,6 +294,34 @@ class LeaseCache:
             return False  # expired, or near its maximum TTL
         lease.last(now, duration_s)
         return True
+
+
+_EXPORTED = ("owner", "namespace", "token", "accessor", "lease_id", "duration_s")
+
+
+def _exported(key: bytes, lease: _CachedLease, offset_s: float) -> dict[str, Any]:
+    """Return an entry without its request's body, which may be a password and is not needed again."""
+    request, response = lease.request, lease.response
+    assert isinstance(response.body, bytes)
+    return {
+        **{name: getattr(lease, name) for name in _EXPORTED},
+        "key": key.hex(),
+        "request": [request.method, request.target, request.namespace, request.token],
+        "response": [response.status, [list(pair) for pair in response.headers], response.body.decode("latin-1")],
+        "at_s": lease.at_s + offset_s,
+        "ends_s": lease.ends_s + offset_s,
+    }
+
+
+def _restored(entry: Mapping[str, Any], offset_s: float) -> _CachedLease:
+    (method, target, namespace, token), (status, headers, body) = entry["request"], entry["response"]
+    return _CachedLease(
+        Request(method, target, (("X-Vault-Namespace", namespace),), token=token),
+        ProxyResponse(status, tuple(map(tuple, headers)), body.encode("latin-1")),
+        at_s=entry["at_s"] - offset_s,
+        ends_s=entry["ends_s"] - offset_s,
+        **{name: entry[name] for name in _EXPORTED},
+    )
 
 
 def _key(request: Request) -> bytes:

@@ -32,6 +32,7 @@ class Proxy:
     ended: called when a node reports that this token is invalid.
     quits: called when a client requests that the agent exit.
     verify: whether the nodes' certificates are verified.
+    cache_changed: called when `cache` may have changed.
     """
 
     def __init__(
@@ -43,6 +44,7 @@ class Proxy:
         ended: Callable[[], None],
         quits: Callable[[], None],
         verify: bool = True,
+        cache_changed: Callable[[], None] = lambda: None,
     ) -> None:
         self._settings = settings
         self._agents = own
@@ -51,7 +53,7 @@ class Proxy:
         self._quits = quits
         self._namespace = config.namespace if settings.prepends else ""
         self._nodes = Nodes(config, verify=verify)
-        self._cache = LeaseCache(self._nodes.send, self._own, elapsed_s) if settings.keeps else None
+        self.cache = LeaseCache(self._nodes.send, self._own, elapsed_s, cache_changed) if settings.keeps else None
         self.metrics = Metrics()
         self._listeners: list[Listener] = []
         try:
@@ -70,13 +72,14 @@ class Proxy:
 
     def serve(self, request: Request, at: ListenerSettings) -> ProxyResponse:
         """Handle a request from a listener. Raises Unreachable."""
-        if request.path == "/agent/v1/metrics":
+        own_path = request.path.replace("/proxy/", "/agent/", 1)  # Vault Proxy has the same endpoints
+        if own_path == "/agent/v1/metrics":
             return self._serve_metrics(request)
         if at.metrics_only:
             return _NOT_FOUND
-        if request.path == "/agent/v1/cache-clear":
+        if own_path == "/agent/v1/cache-clear":
             return self._clear(request)
-        if request.path == "/agent/v1/quit":
+        if own_path == "/agent/v1/quit":
             return self._quit(request, at)
         if at.needs_header and [value for name, value in request.headers if name.lower() == "x-vault-request"] != [
             "true"
@@ -100,8 +103,8 @@ class Proxy:
             thread.start()
         for thread in closing:
             thread.join()  # in parallel, because each takes a moment
-        if self._cache is not None:
-            self._cache.close()
+        if self.cache is not None:
+            self.cache.close()
         self._nodes.close()
 
     # --- forwarded requests
@@ -126,7 +129,7 @@ class Proxy:
 
     def _forward(self, request: Request) -> ProxyResponse:
         try:
-            result = CachedResponse(self._nodes.send(request)) if self._cache is None else self._cache.ask(request)
+            result = CachedResponse(self._nodes.send(request)) if self.cache is None else self.cache.ask(request)
         except Unreachable:
             self.metrics.count("proxy.error")
             raise
@@ -187,20 +190,20 @@ class Proxy:
 
     def _clear(self, request: Request) -> ProxyResponse:
         """Handle a request to clear the lease cache: entirely, or by request path, token, token accessor or lease."""
-        if self._cache is None or request.method not in ("POST", "PUT"):
+        if self.cache is None or request.method not in ("POST", "PUT"):
             return ProxyResponse(200)
         body = _object(request.body)  # an invalid body yields no type
         kind, value = str(body.get("type", "")), str(body.get("value", ""))
         if kind == "all":
-            self._cache.forget_all()
+            self.cache.forget_all()
         elif kind not in _CLEARED:
             return refusal(400, f"type must be all, {', '.join(_CLEARED)}")
         elif not value:
             return refusal(500, f"value is required: the {kind} whose cache entries to evict")
         elif kind == "request_path":
-            self._cache.forget(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
+            self.cache.forget(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
         else:
-            self._cache.forget(**{_CLEARED[kind]: value})
+            self.cache.forget(**{_CLEARED[kind]: value})
         return ProxyResponse(200)
 
     def _quit(self, request: Request, at: ListenerSettings) -> ProxyResponse:

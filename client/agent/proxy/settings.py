@@ -65,6 +65,16 @@ class ListenerSettings:
 
 
 @dataclass(frozen=True)
+class PersistSettings:
+    """`cache.persist`. path: the cache's directory. token_file: the service account token; empty for the pod's."""
+
+    path: str
+    token_file: str = ""
+    keep_after_import: bool = False
+    exits: bool = False
+
+
+@dataclass(frozen=True)
 class ProxySettings:
     """The proxy's settings.
 
@@ -76,6 +86,7 @@ class ProxySettings:
     token_mode: AutoAuthTokenMode = AutoAuthTokenMode.NEVER
     keeps: bool = False
     prepends: bool = False
+    persist: PersistSettings | None = None
 
 
 _ADDRESS = re.compile(r"(\[[0-9a-fA-F:.]+\]|[^\s:/\[\]{}]*):(\d{1,5})")
@@ -114,6 +125,8 @@ def proxying(top: Block) -> ProxySettings:
     values: dict[str, Any] = {}
     for block in top.blocks("cache", most=1):
         values |= {"keeps": True} | block.settings({"use_auto_auth_token": ("token_mode", parse_token_mode)})
+        for persist in block.blocks("persist", most=1):
+            values["persist"] = _persist(persist)
         block.ends(*_CONSISTENCY_SETTINGS)
     for block in top.blocks("api_proxy", most=1):
         values |= block.settings(
@@ -131,10 +144,27 @@ _CONSISTENCY_SETTINGS = ("enforce_consistency", "when_inconsistent")
 """Consistency settings, which are ignored because reads are always consistent."""
 
 
+def _persist(block: Block) -> PersistSettings | None:
+    values = block.settings(
+        {
+            "type": ("type", text),
+            "path": ("path", text),
+            "service_account_token_file": ("token_file", text),
+            "keep_after_import": ("keep_after_import", boolean),
+            "exit_on_err": ("exits", boolean),
+        }
+    )
+    block.ends()
+    if (values.pop("type", "") or block.label) != "kubernetes" or not values.get("path"):
+        block.warn('ignored, because it needs the type "kubernetes" and a path')
+        return None
+    return PersistSettings(**values)
+
+
 def _listener(block: Block) -> ListenerSettings | None:
     values = block.settings(_LISTENER)
     more = {"metrics_only": values.get("role") == "metrics_only", "needs_header": values.get("needs_header", False)}
-    for api_block in block.blocks("agent_api", most=1):
+    for api_block in (*block.blocks("agent_api", most=1), *block.blocks("proxy_api", most=1)):
         more |= api_block.settings({"enable_quit": ("quits", boolean)})
         api_block.ends()
     block.ends("tls_disable_client_certs")  # client certificates are requested only if they are verified

@@ -294,7 +294,7 @@ def test_harmless_and_risky_settings_are_accepted_with_warnings(caplog: pytest.L
     assert [warning.split(": ")[:2] for warning in settings.warnings] == [
         ["line 1", "disable_mlock is ignored"],
         ["line 2", "vault.ca_cert_file is ignored"],
-        ["line 3", "cache.persist is ignored"],
+        ["line 3", "persist"],
         ["line 4", "listener"],
     ]
     assert (settings.skip_verify, settings.sinks[0].user, settings.sinks[0].group) == (True, "0", "1")

@@ -1,0 +1,75 @@
+"""The agent's log: its format, and its copy in a file that rotates as Vault Agent's does."""
+
+from __future__ import annotations
+
+import json
+import logging
+import sys
+import time
+from datetime import datetime
+from logging.handlers import BaseRotatingHandler
+from pathlib import Path
+
+from holdfast.client.agent.settings import LogSettings
+
+_LEVELS = {"trace": "DEBUG", "debug": "DEBUG", "info": "INFO", "notice": "INFO", "warn": "WARNING", "err": "ERROR"}
+
+
+class JsonFormatter(logging.Formatter):
+    """Writes one object for each line, with the keys of Vault's log."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the line."""
+        return json.dumps(
+            {
+                "@level": record.levelname.lower().removesuffix("ing"),
+                "@message": record.getMessage(),
+                "@module": record.name.removeprefix("holdfast."),
+                "@timestamp": datetime.fromtimestamp(record.created).astimezone().isoformat(),
+            }
+        )
+
+
+class RotatingFile(BaseRotatingHandler):
+    """Renames NAME.log to NAME-TIMESTAMP.log when it is too large or too old. The constructor raises OSError."""
+
+    def __init__(self, settings: LogSettings, default_name: str) -> None:
+        self._settings = settings
+        self._path = Path(settings.file, default_name) if settings.file.endswith("/") else Path(settings.file)
+        self._opened_s = time.monotonic()
+        super().__init__(self._path, "a", encoding="utf-8")
+
+    def shouldRollover(self, _record: logging.LogRecord) -> bool:  # noqa: N802
+        """Return whether the file has reached its size or age limit."""
+        size, age_s = self._path.stat().st_size if self._path.is_file() else 0, time.monotonic() - self._opened_s
+        return size > 0 and (0 < self._settings.rotate_bytes <= size or 0 < self._settings.rotate_s <= age_s)
+
+    def doRollover(self) -> None:  # noqa: N802
+        """Start a new file, and delete the old files beyond the limit."""
+        stem, suffix = self._path.stem, self._path.suffix or ".log"
+        self._path.rename(self._path.with_name(f"{stem}-{time.time_ns()}{suffix}"))
+        if (previous := self.setStream(self._open())) is not None:
+            previous.close()
+        self._opened_s = time.monotonic()
+        if kept := self._settings.max_files:
+            rotated = sorted(self._path.parent.glob(f"{stem}-{'[0-9]' * 19}{suffix}"), reverse=True)
+            for path in rotated[max(kept, 0) :]:
+                path.unlink()
+
+
+def configure(settings: LogSettings, default_name: str) -> None:
+    """Send the log to standard error and to the file, if there is one that can be opened."""
+    handlers: list[logging.Handler] = [logging.StreamHandler(sys.stderr)]
+    problem = ""
+    try:
+        handlers += [RotatingFile(settings, default_name)] if settings.file else []
+    except OSError as error:
+        problem = f"cannot open the log file {settings.file}: {error.strerror}"
+    for handler in handlers:
+        handler.setFormatter(
+            JsonFormatter() if settings.is_json else logging.Formatter("%(asctime)s %(levelname)s %(message)s")
+        )
+    level = _LEVELS.get(settings.level.lower().removesuffix("or").removesuffix("ing"), "INFO")
+    logging.basicConfig(level=level, handlers=handlers)
+    if problem:
+        logging.getLogger("holdfast.agent").warning(problem)

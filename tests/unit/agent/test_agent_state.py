@@ -1,0 +1,104 @@
+"""The agent's delayed writes, persistent cache, log file and choice of cluster."""
+
+import logging
+import math
+from dataclasses import replace
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from holdfast.client.agent.agent import Agent
+from holdfast.client.agent.log_output import RotatingFile
+from holdfast.client.agent.persistence import FILE_NAME, PersistentCache
+from holdfast.client.agent.proxy.settings import PersistSettings
+from holdfast.client.agent.quiescence import Quiescence
+from holdfast.client.agent.settings import LogSettings, read
+from holdfast.client.cli.agent import _client_config, _client_config_like_vault
+from holdfast.client.cli.app import App
+from holdfast.client.config import ClientConfig
+from holdfast.client.local_errors import LocalError
+
+TEMPLATE = 'template { contents = "x" destination = "out" %s }\n'
+
+
+@pytest.mark.parametrize(
+    ("outputs", "written"),
+    [
+        ("abbbbb", "a..bbb"),
+        ("abcdefg", "a....f."),  # the maximum
+        ("abaaaa", "a.aaaa"),  # the change is reverted
+        ("abbccc", "a....c"),
+    ],
+)
+def test_a_change_is_written_when_it_is_stable_or_overdue(outputs: str, written: str) -> None:
+    wait = Quiescence(min_s=2, max_s=4)
+    assert "".join(output if wait.admits(output, now) else "." for now, output in enumerate(outputs)) == written
+
+
+@pytest.mark.parametrize(
+    ("setting", "wait_s"),
+    [('wait = "2s:3s"', (2, 3)), ('wait = "2s"', (2, 8)), ('wait = { min = "1s" }', (1, 4)), ("wait {}", None)],
+)
+def test_every_form_of_wait_is_read(setting: str, wait_s: tuple[int, int] | None) -> None:
+    assert read(TEMPLATE % setting).templates[0].wait_s == wait_s
+
+
+def test_the_cache_opens_only_with_the_same_service_account_token(tmp_path: Path) -> None:
+    settings = PersistSettings(str(tmp_path), str(tmp_path / "jwt"), keep_after_import=True)
+    (tmp_path / "jwt").write_text("one")
+    PersistentCache(settings).save({"token": "t"})
+    cache = PersistentCache(settings)
+    assert cache.load() == {"token": "t"}
+    cache.imported()
+    assert (tmp_path / FILE_NAME).exists()
+    (tmp_path / "jwt").write_text("another")
+    assert PersistentCache(settings).load() is None
+    with pytest.raises(LocalError, match="another service account token"):
+        PersistentCache(replace(settings, exits=True)).load()
+
+
+def test_a_saved_token_is_not_sent_to_another_cluster() -> None:
+    settings = read(TEMPLATE % "" + 'cache { persist "kubernetes" { path = "p" } }')
+    agents = [Agent(settings, ClientConfig(address, token="t"), {}) for address in ("127.0.0.1:1", "127.0.0.1:2")]
+    for agent in agents:
+        agent._inherited = {"owner": agents[0]._owner(), "token": "t"}
+        with mock.patch.object(agent, "_adopt_token", return_value=False) as adopt:
+            agent._take_over()
+        assert adopt.called is (agent is agents[0])
+
+
+@pytest.mark.parametrize(("max_files", "rotated"), [(0, 3), (2, 2), (-1, 0)])
+def test_the_log_file_rotates_and_old_files_are_deleted(tmp_path: Path, max_files: int, rotated: int) -> None:
+    handler = RotatingFile(LogSettings(file=f"{tmp_path}/", rotate_bytes=1, max_files=max_files), "agent.log")
+    for message in "abcd":
+        handler.emit(logging.makeLogRecord({"msg": message}))
+    handler.close()
+    assert "".join(path.read_text()[0] for path in sorted(tmp_path.iterdir())) == "abcd"[3 - rotated :]
+
+
+@pytest.mark.parametrize(
+    ("variables", "documented", "like_vault"),
+    [({}, "file:8200", "file:443"), ({"VAULT_ADDR": "http://variable"}, "file:8200", "variable:80")],
+)
+def test_the_two_readings_of_an_address(
+    variables: dict[str, str], documented: str, like_vault: str, tmp_path: Path
+) -> None:
+    app, settings = App(variables, home=tmp_path), read(TEMPLATE % "" + 'vault { address = "https://file" }')
+    assert _client_config(app, settings).targets == (documented,)
+    assert _client_config_like_vault(app, settings).targets == (like_vault,)
+
+
+@pytest.mark.parametrize(("responses", "port"), [([None, True], 2), ([None, False], 1), ([None, None, None], 1)])
+def test_the_agent_asks_until_the_other_cluster_tells_its_mode(responses: list[bool | None], port: int) -> None:
+    first, second = (ClientConfig(f"127.0.0.1:{number}", token="t") for number in (1, 2))
+    agent = Agent(read(TEMPLATE % ""), first, {}, like_vault=second)
+    with mock.patch.object(agent, "_ask_vault_mode", side_effect=responses) as ask:
+        for _ in range(3):
+            agent._select_cluster()
+    assert (agent._client_config.targets, ask.call_count) == ((f"127.0.0.1:{port}",), len(responses))
+
+
+def test_an_agent_that_only_proxies_sleeps() -> None:
+    agent = Agent(read('listener "tcp" { tls_disable = true }'), ClientConfig(), {}, clock=lambda: 5.0)
+    assert 5 < agent._next_s() < math.inf
