@@ -319,7 +319,7 @@ def _templates(top: Block) -> list[TemplateSettings]:
 def _wait(template: Block) -> tuple[float, float] | None:
     """Read `wait`, a block or the string MIN:MAX. The maximum defaults to four times the minimum."""
     if template.has_text("wait"):
-        parse = lambda value: dict(zip(("min", "max"), map(duration, value.split(":")), strict=False))  # noqa: E731
+        parse = lambda value: dict(zip(("min", "max"), map(duration, text(value).split(":")), strict=False))  # noqa: E731
         values = template.settings({"wait": ("wait", parse)}).get("wait", {})
     else:
         block = template.inner("wait")

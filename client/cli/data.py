@@ -39,8 +39,8 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
     """Parse data arguments into an object.
 
     Values are literal, except that `@name` reads a file, `-` calls `read_input(key)`, and a leading backslash escapes
-    `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object. Raises LocalError,
-    whose message never contains a value.
+    `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object, or a dotenv or
+    YAML file. Raises LocalError, whose message never contains a value.
     """
     members: dict[str, Any] = {}
     exposed: list[str] = []
@@ -50,7 +50,7 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
         if argument == "-":
             _merge(members, _parse_object(read_input(""), "standard input"))
         elif argument.startswith("@"):
-            _merge(members, _parse_object(_read_file(argument[1:]), argument[1:]))
+            _merge(members, _parse_file(_read_file(argument[1:]), argument[1:]))
         else:
             key, equals, value = argument.partition("=")
             if not equals or not key:
@@ -111,6 +111,18 @@ def decode_text(content: bytes, source: str) -> str:
     if len(content) > FILE_BYTES_MAX:
         raise LocalError(f"{source} is larger than 1 MiB, the maximum size of a secret.", field="data")
     return decoded(content, source)
+
+
+def _parse_file(text: str, name: str) -> dict[str, Any]:
+    """Parse a whole file. JSON is accepted under any name; otherwise the name selects the format."""
+    base = Path(name).name.lower()
+    is_yaml = base.endswith((".yaml", ".yml"))
+    is_dotenv = base.endswith(".env") or base.startswith(".env.")
+    if without_mark(text).lstrip().startswith("{") or not (is_yaml or is_dotenv):
+        return _parse_object(text, name)
+    from holdfast.client.cli import data_files
+
+    return (data_files.parse_yaml if is_yaml else data_files.parse_dotenv)(without_mark(text), name)
 
 
 def _parse_object(text: str, source: str) -> dict[str, Any]:

@@ -46,7 +46,7 @@ def parse_settings(text: str, name: str) -> list[Setting] | None:
     if known is None:
         return None
     label, parse = known
-    if len(text) > TEXT_CHARS_MAX:
+    if len(text) > TEXT_CHARS_MAX and parse is not _parse_csv:  # exports are large, and take linear time
         raise MalformedFile(f"the file is too large to be parsed as {label}")
     try:
         settings = sorted(parse(text), key=lambda setting: setting.start)
@@ -156,6 +156,25 @@ def _parse_ini(text: str) -> Iterator[Setting]:
             ambiguity = "INI parsers differ in how they read its quotes, escapes or leading white space"
         names.add(name)
         yield Setting(name, value, match.start("value"), match.start("value") + len(value), scope, ambiguity)
+
+
+def _parse_csv(text: str) -> Iterator[Setting]:
+    """Yield each cell under the name of its column. The first line has the names, and shows the delimiter."""
+    delimiter = max(",;\t", key=text.partition("\n")[0].count)
+    cells = rf'(?: *+"(?P<quoted>(?:[^"]++|"")*+)" *+|(?P<plain>[^{delimiter}\r\n]*+))(?P<end>{delimiter}|\r?\n|\Z)'
+    pattern, names = re.compile(cells), list[str]()
+    position = row = column = 0
+    while position < len(text):
+        if (cell := pattern.match(text, position)) is None:
+            raise ValueError("malformed cell")
+        group = "plain" if cell["quoted"] is None else "quoted"
+        value = cell["plain"] if cell["quoted"] is None else cell["quoted"].replace('""', '"')
+        if not row:
+            names.append(re.sub(r"\s+", "_", value.strip()))
+        name = names[column] if row and column < len(names) else ""
+        yield Setting(name, value, *cell.span(group), scope=row)
+        position = cell.end()
+        row, column = (row, column + 1) if cell["end"] == delimiter else (row + 1, 0)
 
 
 _STRING = r'"(?:[^"\\]|\\[\s\S])*"'
@@ -287,6 +306,7 @@ def _parse_xml(text: str) -> Iterator[Setting]:
 _PARSERS: dict[str, tuple[str, Callable[[str], Iterator[Setting]]]] = {
     ".env": ("dotenv", _parse_dotenv),
     ".properties": ("Java properties", _parse_properties),
+    **dict.fromkeys((".csv", ".tsv"), ("CSV", _parse_csv)),
     ".toml": ("TOML", _parse_toml),
     **dict.fromkeys((".ini", ".cfg"), ("INI", _parse_ini)),
     **dict.fromkeys((".json", ".jsonc"), ("JSON", _parse_json)),

@@ -89,3 +89,39 @@ def test_json_saved_by_notepad_is_read_and_a_value_keeps_its_mark_with_a_warning
 
 def test_parsed_data_is_not_shown_by_repr() -> None:
     assert "hunter2" not in repr(parse_data(["password=hunter2"], read_input=reader))
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "data"),
+    [
+        (".env", '# note\r\nexport A=1\r\n\r\nB="x\ny" # note\nC=\n', {"A": "1", "B": "x\ny", "C": ""}),
+        ("prod.env", '{"a": 1}', {"a": 1}),
+        (
+            "a.yaml",
+            "a: no\nb: 0123\nc: [1, true, '2']\n1: {e: 2020-01-02}",
+            {"a": "no", "b": "0123", "c": [1, True, "2"], "1": {"e": "2020-01-02"}},
+        ),
+    ],
+)
+def test_a_whole_dotenv_or_yaml_file_is_read(tmp_path: Path, name: str, text: str, data: dict[str, object]) -> None:
+    (tmp_path / name).write_text(text)
+    assert parse_data([f"@{tmp_path / name}"], read_input=reader).members == data
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        (".env", "A=1\nhidden\n"),
+        (".env", "A=hidden$HOME"),
+        ("a.yml", "a: hidden\na: 2"),
+        ("a.yml", "a: &x [hidden]\nb: *x"),
+        ("a.yml", "a: !vault hidden"),
+        ("a.yml", "a: 1\n---\nb: hidden"),
+        ("a.yml", "- hidden"),
+    ],
+)
+def test_a_file_that_could_be_misread_is_rejected(tmp_path: Path, name: str, text: str) -> None:
+    (tmp_path / name).write_text(text)
+    with pytest.raises(LocalError) as failure:
+        parse_data([f"@{tmp_path / name}"], read_input=reader)
+    assert "hidden" not in failure.value.message

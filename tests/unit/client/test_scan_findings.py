@@ -1,5 +1,9 @@
 """What `holdfast scan` takes for a secret, and what not. Values are made here, so that no scanner finds this file."""
 
+import csv
+import io
+from typing import Any
+
 import pytest
 
 from holdfast.client.scanning.scanner import by_name, findings
@@ -143,3 +147,16 @@ def test_the_time_for_a_long_line_grows_with_its_length_only() -> None:
 def test_two_of_one_name_are_both_kept() -> None:
     found = findings("".join(f"[s{n}]\npassword={VALUE}{more}\n" for n, more in enumerate(("", "x", "", "y"))), "a.ini")
     assert by_name(found) == {"password": VALUE, "password_2": f"{VALUE}x", "password_3": f"{VALUE}y"}
+
+
+@pytest.mark.parametrize("delimiter", [",", ";", "\t"])
+@pytest.mark.parametrize("quoting", [csv.QUOTE_MINIMAL, csv.QUOTE_ALL])
+def test_every_cell_of_a_sensitive_csv_column_is_found(delimiter: str, quoting: Any) -> None:
+    passwords = [VALUE, f'{VALUE}{delimiter}"x"']
+    text = io.StringIO()
+    rows = [("user", "DB Password", "note"), *(("ada", password, "two\nlines") for password in passwords), ("bob", "")]
+    csv.writer(text, delimiter=delimiter, quoting=quoting).writerows(rows)
+    found = findings(text.getvalue(), "users.csv")
+    assert [(one.line, one.name, one.value, one.active) for one in found] == [
+        (line, "DB_Password", password, True) for line, password in zip((2, 4), passwords, strict=True)
+    ]
