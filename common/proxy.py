@@ -123,13 +123,14 @@ def unmapped(address: IpAddress) -> IpAddress:
 
 
 def _parse_server(url: str) -> ProxyServer:
+    invalid = ValueError("url must have the form http://[USER:PASSWORD@]HOST:PORT")
     try:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port
     except ValueError:
-        host = port = None
+        raise invalid from None
     if not host or not port or url.removesuffix("/") != f"http://{parts.netloc}":
-        raise ValueError("url must have the form http://[USER:PASSWORD@]HOST:PORT")
+        raise invalid
     if parts.username is None:
         return ProxyServer(host, port, {})
     credentials = b64encode(unquote_to_bytes(f"{parts.username}:{parts.password or ''}")).decode()
