@@ -7,6 +7,7 @@ import json
 import os
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -89,10 +90,10 @@ def _sign_with_iam(config: Config, account: str, audience: str, transport: Trans
     auth = _import("google.auth", "google-auth")
     given = str(config.get("credentials") or "")
     try:
-        if given.lstrip().startswith("{"):
-            credentials, _ = auth.load_credentials_from_dict(json.loads(given), _GOOGLE_SCOPES, request=request)
-        elif given:
-            credentials, _ = auth.load_credentials_from_file(given.removeprefix("@"), _GOOGLE_SCOPES, request=request)
+        if given:
+            key = json.loads(given if given.lstrip().startswith("{") else Path(given.removeprefix("@")).read_bytes())
+            accounts = importlib.import_module("google.oauth2.service_account")
+            credentials = accounts.Credentials.from_service_account_info(key, scopes=_GOOGLE_SCOPES)
         else:
             credentials, _ = auth.default(_GOOGLE_SCOPES, request=request)
         credentials.refresh(request)

@@ -15,7 +15,7 @@ from holdfast.client.local_errors import LocalError
 
 def sent(type_: str, **config: Any) -> tuple[str, dict[str, str]]:
     login = Login(Method(type_, type_, config=config), ClientConfig())
-    return _METHODS[type_][0](login, config)
+    return login._data(login, config)
 
 
 @pytest.mark.parametrize(
