@@ -114,6 +114,11 @@ def seen(answer: requests.Response) -> Any:
     return answer.status_code, answer.headers.get("X-Cache"), shape(body)
 
 
+def test_grpc_web_is_not_proxied(agents: tuple[Beside, Beside]) -> None:
+    headers = {"Content-Type": "application/grpc-web+proto"}
+    assert agents[0].ask("/holdfast.v1.KvService/Get", "POST", data=bytes(5), headers=headers).status_code == 421
+
+
 def test_both_answer_the_same(running: Running, agents: tuple[Beside, Beside]) -> None:
     root, clear = {"X-Vault-Token": running.token}, "/agent/v1/cache-clear"
     asked: list[tuple[str, dict[str, Any]]] = [

@@ -13,9 +13,10 @@ import pytest
 from support.command import carry_out
 from support.fork_server import patient
 from support.prerequisites import require
-from support.running import Running, eventually, running_cluster
+from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import AsyncClient, Client, ClientConfig
+from holdfast.client.local import LocalCluster
 from holdfast.client.local_errors import TlsFailed
 from holdfast.client.local_node import LOOPBACK, free_ports
 from holdfast.client.results import KvEventKind
@@ -56,19 +57,23 @@ class Site:
         return self.running.config(*map(self.url, frontends), **{"ca_file": self.ca_file, **settings})
 
 
-@pytest.fixture(scope="module")
-def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+@pytest.fixture(scope="module", params=[0, pytest.param(1, id="worker", marks=pytest.mark.exhaustive)])
+def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("nginx")
-    request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout proxy.key -out proxy.crt"
+    flags = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout proxy.key -out proxy.crt"
     names = ["-subj", "/CN=proxy", "-addext", f"subjectAltName=IP:{LOOPBACK}"]
-    subprocess.run([require("openssl"), *request.split(), *names], cwd=folder, check=True, capture_output=True)
+    subprocess.run([require("openssl"), *flags.split(), *names], cwd=folder, check=True, capture_output=True)
     ports = dict(zip((*FRONTENDS, "small", "broken"), free_ports(5), strict=True))
 
     def is_listening() -> bool:
         with socket.socket() as probe:
             return probe.connect_ex((LOOPBACK, ports["broken"])) == 0
 
-    with running_cluster(1, lambda cluster: patient(cluster.nodes)) as running:
+    def prepare(cluster: LocalCluster) -> None:
+        configured(workers=request.param)(cluster)
+        patient(cluster.nodes)
+
+    with running_cluster(1, prepare) as running:
         node = running.cluster.nodes[0].api_address
         (folder / "nginx.conf").write_text(NGINX.format(**ports, node=node, folder=folder))
         with subprocess.Popen([require("nginx"), "-e", "stderr", "-c", f"{folder}/nginx.conf"]) as process:
