@@ -26,11 +26,13 @@ from typing import Any, NamedTuple, TypeVar, get_type_hints
 import msgspec
 
 from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.fields import Field, Object, missing
+from holdfast.core.plugin.fields import Field, FormHints, Object, missing
 from holdfast.core.plugin.forms import Metadata
 from holdfast.storage.feature_level import FeatureLevel
 
 S = TypeVar("S", bound=msgspec.Struct)
+
+_NO_EFFECT = "Stored and returned, but has no effect"
 
 
 class Spelling(msgspec.Struct, frozen=True, array_like=True):
@@ -73,7 +75,7 @@ class _Parameter(NamedTuple):
 
 def no_effect(reason: str) -> str:
     """Return the help of a parameter that is only stored and returned. reason: a lowercase clause."""
-    return f"Stored and returned, but has no effect: {reason}."
+    return f"{_NO_EFFECT}: {reason}."
 
 
 @functools.cache
@@ -97,11 +99,14 @@ def parameters(kind: type[msgspec.Struct], *, replaces: bool = False) -> dict[st
     replaces: a write replaces the whole record, so an omitted parameter has its default instead.
     """
     fields = {}
-    for name, (_, field, details, default) in _declared(kind).items():
+    for name, (_, declared, details, default) in _declared(kind).items():
+        field = dataclasses.replace(
+            declared, hints=FormHints(default, declared.required, _NO_EFFECT not in declared.help)
+        )
         optional = dataclasses.replace(field, required=False, default=None)
         fields[name] = dataclasses.replace(field, default=default) if replaces and not details.alias else optional
         if details.alias:
-            fields[details.alias] = dataclasses.replace(optional, deprecated=name)
+            fields[details.alias] = dataclasses.replace(optional, deprecated=name, hints=None)
     return fields
 
 

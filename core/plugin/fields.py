@@ -13,8 +13,8 @@ import binascii
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any, ClassVar
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, NamedTuple
 
 from holdfast.common.durations import parse_seconds
 from holdfast.proto.errors import InvalidArgument
@@ -44,6 +44,15 @@ def coerce_map(value: Any) -> Any:
     return value
 
 
+class FormHints(NamedTuple):
+    """What a form needs to know about a parameter of a stored object, beyond the schema of a write."""
+
+    initial: Any
+    """The value that a new object has if the parameter is omitted."""
+    required_to_create: bool
+    has_effect: bool
+
+
 @dataclass(frozen=True, kw_only=True)
 class Field(ABC):
     """The declaration of one parameter. To add a type, subclass it and implement `read` and `schema`.
@@ -53,6 +62,7 @@ class Field(ABC):
     default: the value for an omitted parameter. It must not be modified.
     secret: the value is sensitive. Help and the OpenAPI document say so.
     deprecated: the name of the replacement; empty if the parameter is not deprecated.
+    hints: for the web UI. `declared.parameters` derives them.
     """
 
     help: str = field(kw_only=False)
@@ -60,6 +70,7 @@ class Field(ABC):
     default: Any = None
     secret: bool = False
     deprecated: str = ""
+    hints: FormHints | None = None
 
     kind: ClassVar[str] = "any"
     """The type's name in help."""
@@ -395,10 +406,21 @@ def schema_of(declared: Mapping[str, Field], *, free_form: bool = False) -> dict
             described["deprecated"] = True
         if spec.secret:
             described["writeOnly"] = True
+        if spec.hints is not None:
+            described |= _described_hints(spec, spec.hints)
         properties[name] = described
     result: dict[str, Any] = {"type": "object", "properties": properties, "additionalProperties": free_form}
     required = [name for name, spec in declared.items() if spec.required]
     return result | ({"required": required} if required else {})
+
+
+def _described_hints(spec: Field, hints: FormHints) -> dict[str, Any]:
+    extensions = {
+        "x-holdfast-initial": None if spec.secret else default_of(replace(spec, default=hints.initial)),
+        "x-holdfast-required-to-create": hints.required_to_create,
+        "x-holdfast-no-effect": not hints.has_effect,
+    }
+    return {name: value for name, value in extensions.items() if value}
 
 
 def missing(spec: Field, name: str, within: str = "") -> InvalidArgument:

@@ -132,6 +132,16 @@ def test_a_write_only_value_is_masked_and_is_not_cleared_without_consent(ui: Ui,
     ui.expect_text("AKIAOTHER")
 
 
+def test_a_form_for_a_new_object_follows_its_declaration(ui: Ui, api: Api) -> None:
+    api.write("sys/auth/dialup", {"type": "radius"})
+    page = ui.open("/auth-methods/dialup?view=settings&setting=config")
+    ui.click("Configure")
+    expect(page.get_by_label("Host")).to_have_attribute("required", "")
+    expect(page.get_by_label("Port", exact=True)).to_have_attribute("placeholder", "1812")
+    expect(page.get_by_label("Dial timeout")).to_be_attached()
+    expect(page.get_by_label("Dial timeout")).to_be_hidden()
+
+
 def test_a_link_to_an_operation_sends_nothing_and_a_destructive_one_asks_first(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/linked", {"type": "transit"})
     api.write("linked/keys/one")

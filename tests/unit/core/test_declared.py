@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.core.plugin import Integer, Text
 from holdfast.core.plugin.declared import Pairs, Stored, Written, no_effect, parameters, response, updated
-from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.fields import parse, schema_of
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
 from holdfast.proto.errors import InvalidArgument
 
@@ -66,3 +66,12 @@ def test_required_parameter_cannot_be_omitted_or_cleared() -> None:
         with pytest.raises(InvalidArgument) as error:
             write(before, **data)
         assert error.value.field == "host"
+
+
+def test_schema_has_the_hints_for_a_form() -> None:
+    properties = schema_of(parameters(Role))["properties"]
+    hints = {name: {key: value for key, value in own.items() if key[:2] == "x-"} for name, own in properties.items()}
+    assert {name: own for name, own in hints.items() if own} == {
+        "host": {"x-holdfast-required-to-create": True},
+        "max_retries": {"x-holdfast-initial": -1, "x-holdfast-no-effect": True},
+    }

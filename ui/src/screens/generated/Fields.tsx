@@ -71,9 +71,11 @@ export function Fields({ fields, stored = {}, edits, onChange, keepsOmitted }: F
   const [prominent] = useState(() => {
     const isSet = ({ name, schema }: Field) =>
       !isEmptyValue(stored[name]) && stored[name] !== (schema.default ?? 0) && stored[name] !== false;
-    const chosen = fields.filter(
-      (field, index) => index < PROMINENT_COUNT || field.required || PROMINENT_NAMES.test(field.name) || isSet(field),
-    );
+    const chosen = fields
+      .filter(({ schema }) => !schema["x-holdfast-no-effect"])
+      .filter(
+        (field, index) => index < PROMINENT_COUNT || field.required || PROMINENT_NAMES.test(field.name) || isSet(field),
+      );
     return new Set((fields.length - chosen.length > 2 ? chosen : fields).map(({ name }) => name));
   });
   const render = (shown: Field[]) => (

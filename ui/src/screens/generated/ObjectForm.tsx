@@ -7,7 +7,7 @@ import { Async, Checkbox, Empty, Form, toast } from "../../components";
 import type { JsonObject } from "../../lib/json";
 import { humanize } from "../../lib/text";
 import { Fields } from "./Fields";
-import { type Operation, useEndpoints } from "./model";
+import { forCreation, type Operation, useEndpoints } from "./model";
 import { changedValues, type Edits, flattenStored, resentValues } from "./values";
 
 export type Saved = Envelope<JsonObject | null>;
@@ -58,7 +58,8 @@ export function ObjectForm({ path, operation, check, submitLabel, onSaved, onCan
   const [edits, setEdits] = useState<Edits>({});
   const [clearing, setClearing] = useState(false);
   useUnsavedWarning(Object.keys(edits).length > 0);
-  const { fields, partial } = operation;
+  const { partial } = operation;
+  const fields = stored ? operation.fields : operation.fields.map(forCreation);
   const replaces = !!stored && !partial;
   const unsentSecrets = fields.filter(({ name, schema, required }) => schema.writeOnly && !required && !edits[name]);
 

@@ -16,6 +16,9 @@ export interface Schema {
   properties?: Record<string, Schema>;
   required?: string[];
   additionalProperties?: boolean | Schema;
+  "x-holdfast-initial"?: Json;
+  "x-holdfast-required-to-create"?: boolean;
+  "x-holdfast-no-effect"?: boolean;
 }
 
 interface Parameter {
@@ -90,6 +93,15 @@ const DESTRUCTIVE = /revoke|destroy|delete|rotate|trim|tidy|reset|merge|restore|
 
 function toField({ name, required = false, description, deprecated, schema }: Parameter): Field {
   return { name, required, schema: { ...schema, description, deprecated } };
+}
+
+/** Return a field as it applies to a new object. An update may omit any parameter, so its schema cannot say this. */
+export function forCreation({ name, schema, required }: Field): Field {
+  return {
+    name,
+    required: required || !!schema["x-holdfast-required-to-create"],
+    schema: { ...schema, default: schema.default ?? schema["x-holdfast-initial"] },
+  };
 }
 
 function toOperation(verb: Verb, documented: DocumentedOperation): Operation {
