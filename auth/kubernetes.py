@@ -17,12 +17,12 @@ from urllib.parse import quote
 import jwt
 import msgspec
 
-from holdfast.auth.common.http_client import check_http_url, fetch_json, trust_of
+from holdfast.auth.common.http_client import check_http_url, fetch_json, is_http_url, trust_of
 from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
 from holdfast.auth.common.kubernetes_pod import read_pod_credentials
 from holdfast.auth.common.rejections import LoginRejected, login_path
-from holdfast.auth.common.roles import AnyRole, Roles, never_matches
+from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.insecure import Risk, url_risks
@@ -113,10 +113,10 @@ class Role(AnyRole, frozen=True, kw_only=True):
     """A role of the `kubernetes` auth method: the service accounts that may log in."""
 
     bound_service_account_names: Annotated[
-        tuple[str, ...], Texts("Service account names that can log in; * matches any characters.", required=True)
+        tuple[str, ...], Constraints("Service account names that can log in; * matches any characters.", required=True)
     ] = ()
     bound_service_account_namespaces: Annotated[
-        tuple[str, ...], Texts("Namespaces whose service accounts can log in; * matches any characters.")
+        tuple[str, ...], Constraints("Namespaces whose service accounts can log in; * matches any characters.")
     ] = ()
     bound_service_account_namespace_selector: Annotated[
         str,
@@ -133,7 +133,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     ] = _BY_UID
 
     def risks(self) -> Sequence[Risk]:
-        if all(any(not pattern.strip("*") for pattern in getattr(self, name)) for name in _PATTERNS):
+        if all(any(set(pattern) == {"*"} for pattern in getattr(self, name)) for name in _PATTERNS):
             remedy = "restrict the service account names or the namespaces"
             return [Risk("bound_service_account_names", "the role accepts every pod", remedy)]
         return ()
@@ -178,7 +178,12 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the iss claim does not match the configured issuer")
     if config.pem_keys:
         verify_jwt(token, [read_public_key(pem, "pem_keys") for pem in config.pem_keys], ())
-    ca_pem, reviewer, review_result = await ctx.compute(_review, config, token, role.audience)
+    try:
+        ca_pem, reviewer, review_result = await ctx.compute(_review, config, token, role.audience)
+    except Unavailable as error:
+        if not ctx.like_vault:
+            raise
+        raise LoginRejected(error.message) from None
     if review_result is None:
         raise LoginRejected("the API server rejected the token, or the token lacks the role's audience")
     namespace, account, uid = review_result
@@ -287,12 +292,19 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    check_http_url(ctx.data["kubernetes_host"], "kubernetes_host")
+    if is_http_url(host := ctx.data["kubernetes_host"].strip()):
+        check_http_url(host, "kubernetes_host")
     trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
     for pem in ctx.data["pem_keys"]:
         read_public_key(pem, "pem_keys")
     trimmed = {name: ctx.data[name].strip() for name in ("kubernetes_host", "token_reviewer_jwt")}
     return updated(Config, {**ctx.data, **trimmed})
+
+
+def _config_risks(config: Config) -> Sequence[Risk]:
+    if is_http_url(config.kubernetes_host):
+        return url_risks("kubernetes_host", config.kubernetes_host)
+    return [Risk("kubernetes_host", "kubernetes_host is not a URL, so every login fails", "begin it with https://")]
 
 
 def _check_role(role: Role) -> Sequence[str]:
@@ -319,5 +331,5 @@ _SETTINGS = Settings(
     _config_from_request,
     lambda config: response(config) | {"token_reviewer_jwt_set": bool(config.token_reviewer_jwt)},
     help="Configure access to the Kubernetes API server.",
-    risks=lambda config: url_risks("kubernetes_host", config.kubernetes_host),
+    risks=_config_risks,
 )

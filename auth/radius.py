@@ -10,7 +10,7 @@ The password is sent to the server and never stored. The server must sign its re
 from __future__ import annotations
 
 import io
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Annotated
 
 import msgspec
@@ -33,8 +33,9 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters, response, updated
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
-from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 ATTEMPTS = 2
@@ -49,6 +50,7 @@ _LOGIN: Mapping[str, Field] = {
     "username": Text("Username, if the path does not include it."),
     "password": Text("The user's password.", bytes_max=128, required=True, secret=True),
 }
+_USERS = Entries("users", POLICIES, "Assign policies to a RADIUS user.")
 
 
 class Server(Redacted, frozen=True, kw_only=True):
@@ -98,7 +100,7 @@ class RadiusMethod:
         )
         return (
             _SETTINGS.spec(),
-            *Entries("users", POLICIES, "Assign policies to a RADIUS user.").paths(),
+            *_USERS.paths(),
             PathSpec(
                 "login", {Operation.UPDATE: login}, "Log in with a RADIUS username and password.", unauthenticated=True
             ),
@@ -110,6 +112,13 @@ class RadiusMethod:
                 unauthenticated=True,
             ),
         )
+
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report policies that no login can get."""
+        for finding in await _SETTINGS.diagnose(view):
+            yield finding
+        async for finding in _USERS.diagnose(view):
+            yield finding
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal. The server is not contacted, because the password is not stored."""
@@ -203,10 +212,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     if not data["secret"] and (before is None or before.server.host.lower() != server.host.lower()):
         raise InvalidArgument("secret is missing: send it whenever host changes", field="secret")
     params = (TokenParams() if before is None else before.params).changed(data)
-    config = updated(before or Config, data, server=server, params=params)
-    if "root" in config.unregistered:
-        raise InvalidArgument("an auth method cannot grant the root policy", field="unregistered_user_policies")
-    return config
+    return updated(before or Config, data, server=server, params=params)
 
 
 _SETTINGS = Settings(
@@ -216,4 +222,5 @@ _SETTINGS = Settings(
     lambda config: response(config.server) | response(config) | config.params.to_response(),
     help="Configure the RADIUS server and the shared secret.",
     merges=True,
+    risks=lambda config: root_risks("unregistered_user_policies", config.unregistered),
 )

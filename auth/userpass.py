@@ -13,7 +13,7 @@ Argon2id hash and the most expensive bcrypt hash in use, so its duration does no
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -36,6 +36,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
@@ -145,6 +146,10 @@ class UserpassMethod:
         )
         return with_effects(paths, [_WRITE_USER])
 
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report policies that no login can get."""
+        return _USERS.diagnose(view)
+
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the user's current parameters."""
         name = metadata.get("username", "")
@@ -197,7 +202,7 @@ async def _change_policies(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("token_policies is missing", field="token_policies")
     params = user.params.changed(ctx.data, aliases={"token_policies": "policies"})
     _USERS.put(view, _name(ctx), msgspec.structs.replace(user, params=params))
-    return Response()
+    return Response(warnings=tuple(map(str, params.risks())))
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:

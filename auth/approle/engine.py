@@ -9,7 +9,7 @@ role's machines out. As in Vault, only a wrong secret ID for an existing role co
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -26,11 +26,12 @@ from holdfast.auth.approle.records import (
     secret_id_with,
     secret_path,
 )
-from holdfast.auth.approle.roles import role_paths
+from holdfast.auth.approle.roles import ROLES, role_paths
 from holdfast.auth.approle.secret_ids import secret_id_paths
 from holdfast.auth.approle.tidy import tidy
 from holdfast.auth.common.rejections import LoginRejected, LoginRejectedWithoutGuess, login_handler
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext
 
@@ -83,6 +84,10 @@ class ApproleMethod:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the expired secret IDs, and those of deleted roles, in one page. Returns whether more pages remain."""
         return (await tidy(view, context.now))[1]
+
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report policies that no login can get."""
+        return ROLES.diagnose(view)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the role's current parameters."""

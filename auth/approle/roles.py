@@ -50,7 +50,7 @@ _ONE_BY_ONE = {
 def role_paths() -> Sequence[PathSpec]:
     """Return the paths that manage roles."""
     paths = (
-        *_ROLES.paths(),
+        *ROLES.paths(),
         PathSpec(
             "role/{role_name}/role-id",
             {
@@ -141,7 +141,7 @@ class _Roles(Records[Role]):
                 await remove(view, record.uuid, hashed, secret)
 
 
-_ROLES = _Roles(
+ROLES = _Roles(
     Role,
     "role",
     _FIELDS,
@@ -184,7 +184,7 @@ async def _write_id(ctx: HandlerContext, view: StorageView) -> Response:
     role, role_id = await known_role(ctx, view), ctx.data["role_id"]
     if role_id != role.role_id:
         await _index(ctx, view, role_name(ctx), role, role_id, role.role_id)
-        _ROLES.put(view, role_name(ctx), msgspec.structs.replace(role, role_id=role_id))
+        ROLES.put(view, role_name(ctx), msgspec.structs.replace(role, role_id=role_id))
     return Response()
 
 
@@ -216,11 +216,12 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
         raise InvalidArgument(
             f"send exactly one value for {name}: use either that parameter or its alias, if it has one", field=name
         )
-    _ROLES.put(view, role_name(ctx), _with_request(role, ctx))
-    return Response()
+    role = _with_request(role, ctx)
+    ROLES.put(view, role_name(ctx), role)
+    return Response(warnings=tuple(map(str, role.params.risks())))
 
 
 async def _reset_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
     role = await known_role(ctx, view)
-    _ROLES.put(view, role_name(ctx), _apply_updates(role, {name: _DEFAULTS[name]}))
+    ROLES.put(view, role_name(ctx), _apply_updates(role, {name: _DEFAULTS[name]}))
     return Response()

@@ -17,7 +17,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from holdfast.auth.cert.revocation import SERVERS_MAX
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole, never_matches, template_risks
+from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
@@ -54,7 +54,7 @@ _CLIENT = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY
 
 
 def _names(help_: str) -> Texts:
-    return Texts(f"Allowed {help_}. The certificate must match at least one; * matches any characters.")
+    return Constraints(f"Allowed {help_}. The certificate must match at least one; * matches any characters.")
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
@@ -72,13 +72,13 @@ class Role(AnyRole, frozen=True, kw_only=True):
     allowed_organizations: Annotated[tuple[str, ...], _names("organizations")] = ()
     required_extensions: Annotated[
         tuple[str, ...],
-        Texts(
+        Constraints(
             "Extensions that the certificate must have, as OID:VALUE or hex:OID:DER; * in a value matches any"
             " characters."
         ),
     ] = ()
     allowed_metadata_extensions: Annotated[
-        tuple[str, ...], Texts("OIDs of the extensions to copy into token metadata.")
+        tuple[str, ...], Texts("OIDs of the extensions to copy into token metadata.", distinct=False)
     ] = ()
     display_name: Annotated[str, Text("Display name of the role's tokens. Defaults to the role's name.")] = ""
     ocsp_enabled: Annotated[bool, Boolean("Check the certificate's revocation status with OCSP at each login.")] = False
@@ -87,6 +87,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         Texts(
             "URLs of the OCSP servers, which are tried in order. Defaults to those in the certificates.",
             count_max=SERVERS_MAX,
+            distinct=False,
         ),
     ] = ()
     ocsp_ca_certificates: Annotated[
@@ -351,6 +352,7 @@ def pattern_risks(role: Role) -> Iterator[Risk]:
     for name in role.__struct_fields__:
         if name.startswith("allowed_"):
             yield from template_risks(name, getattr(role, name))
+            yield from empty_risks(name, getattr(role, name))
 
 
 def metadata(role: Role, name: str, presented: ClientCertificate) -> Mapping[str, str]:

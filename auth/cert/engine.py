@@ -8,7 +8,7 @@ crls/, revoked/   CRLs (`crls.py`)
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Annotated, Any
 
 import msgspec
@@ -19,7 +19,7 @@ from holdfast.auth.cert import bindings
 from holdfast.auth.cert import crls as lists
 from holdfast.auth.cert.bindings import ClientCertificate, Role
 from holdfast.auth.cert.revocation import Revoked, check_ocsp
-from holdfast.auth.common.http_client import check_http_url
+from holdfast.auth.common.http_client import check_http_url, is_http_url
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import Roles
@@ -225,7 +225,22 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: 
 
 
 def _responders(role: Role) -> Sequence[x509.Certificate]:
-    return bindings.read(role.ocsp_ca_certificates, "ocsp_ca_certificates") if role.ocsp_ca_certificates else ()
+    try:
+        return bindings.read(role.ocsp_ca_certificates, "ocsp_ca_certificates")
+    except InvalidArgument:
+        return ()
+
+
+def _ocsp_risks(role: Role) -> Iterator[insecure.Risk]:
+    """Yield the OCSP settings that Vault accepts although they cannot work. Raises InvalidArgument for others."""
+    if role.ocsp_ca_certificates and not _responders(role):
+        yield insecure.Risk(
+            "ocsp_ca_certificates", "ocsp_ca_certificates has no certificate, so it is ignored", "send it as PEM"
+        )
+    urls = [check_http_url(url, "ocsp_servers_override") for url in role.ocsp_servers_override if is_http_url(url)]
+    if len(urls) < len(role.ocsp_servers_override):
+        problem = "an entry of ocsp_servers_override is not an HTTP URL, so it counts as an unreachable server"
+        yield insecure.Risk("ocsp_servers_override", problem, "begin it with http:// or https://")
 
 
 def _check_role(role: Role) -> Sequence[str]:
@@ -234,10 +249,7 @@ def _check_role(role: Role) -> Sequence[str]:
             "certificate is missing: provide a CA certificate or the client's own", field="certificate"
         )
     first, *others = bindings.read(role.certificate, "certificate")
-    warnings = insecure.accept(bindings.pattern_risks(role))
-    _responders(role)
-    for url in role.ocsp_servers_override:
-        check_http_url(url, "ocsp_servers_override")
+    warnings = insecure.accept((*bindings.pattern_risks(role), *_ocsp_risks(role)))
     if not bindings.is_authority(first) and not any(
         certificate.subject == first.issuer for certificate in (first, *others)
     ):

@@ -27,6 +27,7 @@ __all__ = [
     "check_url",
     "fetch",
     "fetch_json",
+    "is_http_url",
     "split",
     "trust_of",
 ]
@@ -38,6 +39,11 @@ BYTES_MAX = 1024 * 1024
 
 RETRY_S = 10
 """How long `ThrottledCall` reuses a result or an error, in seconds."""
+
+
+def is_http_url(text: str) -> bool:
+    """Return whether a text has the scheme of a URL that `fetch` can request."""
+    return text.lower().startswith(("http://", "https://"))
 
 
 class ThrottledCall:

@@ -10,7 +10,7 @@ import jwt
 import msgspec
 
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole, never_matches, template_risks
+from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common import insecure
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Object, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
@@ -63,11 +63,13 @@ class Role(AnyRole, frozen=True, kw_only=True):
             choices=("client", "device"),
         ),
     ] = "client"
-    allowed_redirect_uris: Annotated[tuple[str, ...], Texts("Allowed values of redirect_uri in OIDC logins.")] = ()
-    oidc_scopes: Annotated[tuple[str, ...], Texts("OIDC scopes to request in addition to openid.")] = ()
+    allowed_redirect_uris: Annotated[
+        tuple[str, ...], Texts("Allowed values of redirect_uri in OIDC logins.", distinct=False)
+    ] = ()
+    oidc_scopes: Annotated[tuple[str, ...], Texts("OIDC scopes to request in addition to openid.", distinct=False)] = ()
     user_claim: Annotated[str, Text("Claim that identifies the user and becomes the entity alias.")] = ""
     bound_audiences: Annotated[
-        tuple[str, ...], Texts("Accepted audiences. The aud claim must contain at least one of them.")
+        tuple[str, ...], Constraints("Accepted audiences. The aud claim must contain at least one of them.")
     ] = ()
     bound_subject: Annotated[str, Text("Required value of the sub claim.")] = ""
     bound_claims: Annotated[
@@ -258,7 +260,7 @@ def check_patterns(role: Role) -> list[str]:
 
     Raises InvalidArgument for the former if the node forbids insecure settings.
     """
-    risks = []
+    risks = empty_risks("bound_audiences", role.bound_audiences)
     if not all(map(_claim_strings, role.bound_claims.values())):
         risks.append(never_matches("bound_claims", "it has no value", "list the accepted values"))
     patterns = {

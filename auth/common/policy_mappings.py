@@ -13,8 +13,10 @@ from typing import Any
 import msgspec
 
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
+from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.helpers.token_params import root_risks
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument
@@ -86,9 +88,10 @@ class Entries(Records[Entry]):
         before: Entry | None,  # noqa: ARG002
     ) -> RecordWithWarnings[Entry]:
         fields = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
-        if "root" in fields["policies"]:
-            raise InvalidArgument("an auth method cannot grant the root policy", field=next(iter(self.members)))
         return Entry(policies=fields["policies"], groups=tuple(group.lower() for group in fields.get("groups", ()))), ()
+
+    def grant_risks(self, record: Entry) -> Sequence[Risk]:
+        return root_risks(next(iter(self.members)), record.policies)
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
         if "value" in self.members:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.declared import require_levels
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
+from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -69,6 +72,16 @@ class Records(ABC, Generic[T]):
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: T) -> None:
         """Delete the data that belongs to a deleted record."""
+
+    def grant_risks(self, record: T) -> Sequence[insecure.Risk]:
+        """Return what is unwise in the policies that a record grants."""
+        return token_risks(record)
+
+    async def diagnose(self, view: StorageView) -> AsyncIterator[Finding]:
+        """Report the stored records that grant what no login can get."""
+        async for name, record in stored_records(view, self.folder, self.kind):
+            for finding in risk_findings(f"{self._at}/{name}", self.grant_risks(record)):
+                yield finding
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the list path and the path of a single record."""
@@ -139,8 +152,9 @@ class Records(ABC, Generic[T]):
             raise FailedPrecondition(f"the limit of {self._count_max} {self._many} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
         await require_levels(view, record)
+        warnings = (*warnings, *insecure.accept(self.grant_risks(record)))
         self.put(view, name, record)
-        return Response(warnings=tuple(warnings))
+        return Response(warnings=warnings)
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         if (record := await self.load(view, self.named(ctx))) is not None:

@@ -25,9 +25,11 @@ from holdfast.core.plugin import (
     PathSpec,
     Response,
     StorageView,
+    Texts,
 )
 from holdfast.core.plugin.declared import defaults, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings, stored_records
+from holdfast.core.plugin.fields import coerce_text
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
@@ -52,9 +54,29 @@ _TOKEN_MEMBERS: Mapping[str, Field] = {**TOKEN_FIELDS, **deprecated_fields(_OLDE
 T = TypeVar("T", bound="AnyRole")
 
 
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Constraints(Texts):
+    """The accepted values of a constraint, as written.
+
+    An empty string in a list is kept, as in Vault: without it, `[""]` would lift the constraint instead of matching
+    nothing.
+    """
+
+    distinct: bool = False
+
+    def read(self, value: Any, name: str) -> Any:
+        items = super().read(value, name)
+        return tuple(map(coerce_text, value)) if isinstance(value, list | tuple) and None not in value else items
+
+
 def never_matches(name: str, reason: str, remedy: str) -> insecure.Risk:
     """Return the risk of a role parameter that no login can match. Vault accepts it, so a write only warns."""
     return insecure.Risk(name, f"an entry of {name} can never match, because {reason}", remedy)
+
+
+def empty_risks(name: str, values: Sequence[str]) -> list[insecure.Risk]:
+    """Return a risk if a role parameter contains an empty string."""
+    return [never_matches(name, "it is empty", "remove the entry")] if "" in values else []
 
 
 def template_risks(name: str, patterns: Sequence[str]) -> list[insecure.Risk]:
@@ -184,7 +206,7 @@ class Roles(Records[T]):
             path = f"{self._at}/{name}"
             findings = revalidate(path, self._check, role)
             findings = findings or [Finding(path, text, "review the role") for text in self._check(role)]
-            for finding in (*risk_findings(path, role.risks()), *findings):
+            for finding in (*risk_findings(path, [*role.risks(), *self.grant_risks(role)]), *findings):
                 yield finding
 
     async def admitting(self, ctx: HandlerContext, view: StorageView, name: str) -> T:

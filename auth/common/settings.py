@@ -12,6 +12,7 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.declared import require_levels
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
+from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
@@ -110,7 +111,7 @@ class Settings(Generic[T]):
         incomplete = (
             [Finding(self._path, problem, "complete the configuration")] if (problem := self._missing(settings)) else []
         )
-        return [*incomplete, *risk_findings(self._path, self._risks(settings))]
+        return [*incomplete, *risk_findings(self._path, [*self._risks(settings), *token_risks(settings)])]
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         settings = await self.find(view)
@@ -131,7 +132,7 @@ class Settings(Generic[T]):
 
     def store(self, view: StorageView, settings: T) -> tuple[str, ...]:
         """Store a configuration and return the warnings about it. Raises an error if it is forbidden as insecure."""
-        warnings = insecure.accept(self._risks(settings))
+        warnings = insecure.accept([*self._risks(settings), *token_risks(settings)])
         view.put(self._path, msgspec.msgpack.encode(settings))
         return (*warnings, *filter(None, [self._missing(settings)]))
 

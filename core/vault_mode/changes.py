@@ -77,6 +77,11 @@ CHANGES: Sequence[Change] = (
         "The time is in the year 1, the name is the role's, `radius` waits 10 seconds, and `jwt` returns 404.",
     ),
     Change(
+        "Kubernetes API server",
+        "A `kubernetes` login returns 503 if the token cannot be reviewed.",
+        "It returns 403.",
+    ),
+    Change(
         "Omitted role parameters",
         "A write keeps `role_type`, `bound_claims_type` and `bound_service_account_namespace_selector`, and a `jwt`"
         " role without a type accepts JWT logins.",

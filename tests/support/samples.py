@@ -180,7 +180,7 @@ KUBERNETES = Conformance(  # test_kubernetes_login.py asks a real API server
     [
         Sample("read", "config", refused=NotFound),
         Sample("update", "login", {"role": "web", "jwt": "a.b.c"}, refused=FailedPrecondition),
-        Sample("update", "config", {"kubernetes_host": "kubernetes.example.com"}, refused=InvalidArgument),
+        Sample("update", "config", {"kubernetes_host": "https://"}, refused=InvalidArgument),
         Sample("update", "config", {"kubernetes_host": "https://kubernetes.example.com"}),
         Sample("read", "config", answers={"kubernetes_host": "https://kubernetes.example.com"}),
         Sample("update", "role/web", {"bound_service_account_names": "web"}, refused=InvalidArgument),

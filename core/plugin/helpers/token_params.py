@@ -10,6 +10,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Login, Text, TokenType
 from holdfast.core.plugin.declared import Pairs, Stored, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
@@ -31,6 +32,12 @@ def type_of(value: str) -> tuple[bool, TokenType]:
     "service" and "batch" force the type. Values such as "default-batch" only set a default.
     """
     return _TYPES[value]
+
+
+def root_risks(name: str, policies: Sequence[str]) -> list[insecure.Risk]:
+    """Return a risk if a parameter grants the root policy. Vault stores it too, and the core rejects such a login."""
+    problem = f"{name} has the root policy, which no auth method can grant, so these logins fail"
+    return [insecure.Risk(name, problem, "remove the policy")] if "root" in policies else []
 
 
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,13 +86,16 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         params = updated(self, data, aliases=aliases)
         if params.token_max_ttl and params.token_ttl > params.token_max_ttl:
             raise InvalidArgument("token_ttl is longer than token_max_ttl", field="token_ttl")
-        if "root" in params.token_policies:
-            raise InvalidArgument("an auth method cannot issue tokens with the root policy", field="token_policies")
+        insecure.accept(params.risks())
         if type_of(params.token_type) == (True, TokenType.BATCH):
             for name in ("token_num_uses", "token_period"):
                 if getattr(params, name):
                     raise InvalidArgument(f"a batch token cannot have {name.removeprefix('token_')}", field=name)
         return params
+
+    def risks(self) -> list[insecure.Risk]:
+        """Return the unwise parameters, for warnings. `changed` rejects them if the node forbids insecure settings."""
+        return root_risks("token_policies", self.token_policies)
 
     def to_response(self) -> dict[str, Any]:
         """Return the parameters as response fields."""
@@ -125,6 +135,12 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
             type=type_ if explicit else None,
             no_default_policy=self.token_no_default_policy,
         )
+
+
+def token_risks(record: object) -> list[insecure.Risk]:
+    """Return the risks of a record's `params` attribute, if it has token parameters."""
+    params = getattr(record, "params", None)
+    return params.risks() if isinstance(params, TokenParams) else []
 
 
 TOKEN_FIELDS: Mapping[str, Field] = parameters(TokenParams)

@@ -406,8 +406,6 @@ async def test_nothing_stored_holds_a_secret_id() -> None:
         ({"secret_id_num_uses": -1}, "secret_id_num_uses"),
         ({"secret_id_bound_cidrs": "here"}, "secret_id_bound_cidrs"),
         ({"token_ttl": "2h", "token_max_ttl": "1h"}, "token_ttl"),
-        ({"token_policies": "root"}, "token_policies"),
-        ({"token_policies": [" Root"]}, "token_policies"),
         ({"bind_secret_id": "perhaps"}, "bind_secret_id"),
         ({"role_id": "x" * 600}, "role_id"),
         ({"colour": "red"}, "data"),

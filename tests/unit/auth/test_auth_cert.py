@@ -371,8 +371,7 @@ async def test_an_ocsp_server_is_asked_and_its_silence_refuses_by_choice(tmp_pat
     [
         ({"certificate": ""}, "certificate"),
         ({"certificate": "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"}, "certificate"),
-        ({"ocsp_servers_override": "ldap://ocsp.example.com"}, "ocsp_servers_override"),
-        ({"ocsp_ca_certificates": "none"}, "ocsp_ca_certificates"),
+        ({"ocsp_servers_override": "http://"}, "ocsp_servers_override"),
     ],
 )
 async def test_a_role_that_cannot_work_is_refused(authority: Authority, role: dict[str, Any], field: str) -> None:

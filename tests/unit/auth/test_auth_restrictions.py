@@ -1,5 +1,6 @@
 """Vault's parameters that limit a login or its token take effect, and patterns that cannot match are reported."""
 
+import contextlib
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -18,12 +19,16 @@ from support.samples import KEYTAB
 from support.stored_state import findings
 
 from holdfast.auth import github, kerberos
-from holdfast.auth.cert import CertMethod
+from holdfast.auth.approle import ApproleMethod
+from holdfast.auth.cert import CertMethod, bindings
 from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI
+from holdfast.auth.radius import RadiusMethod
+from holdfast.auth.userpass import UserpassMethod
 from holdfast.common import insecure
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.declared import parameters
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -124,6 +129,7 @@ async def test_a_required_extension_can_be_given_in_hexadecimal() -> None:
         ("required_extensions", "subjectAltName:web"),
         ("required_extensions", "hex:1.2.3:xyz"),
         ("allowed_metadata_extensions", "1-2-3"),
+        ("ocsp_servers_override", "ocsp.example.com"),
     ],
 )
 async def test_a_certificate_pattern_that_can_never_match_is_reported(
@@ -138,6 +144,69 @@ async def test_a_certificate_pattern_that_can_never_match_is_reported(
     with pytest.raises(InvalidArgument, match=name):
         await node.ask("update", "auth/m/certs/web", role)
     assert await findings(node) == [("auth/m/certs/web", "fail")]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        *({name: [""]} for name in parameters(bindings.Role) if name.startswith("allowed_") and "metadata" not in name),
+        {"required_extensions": [""]},
+        {"ocsp_enabled": True, "ocsp_servers_override": "ocsp.invalid"},
+        {"ocsp_enabled": True, "ocsp_ca_certificates": "none"},
+    ],
+    ids=str,
+)
+async def test_an_unusable_certificate_constraint_fails_closed(data: dict[str, Any]) -> None:
+    node = await node_with(CertMethod())
+    request = node.request("update", "auth/m/certs/web", {"certificate": AUTHORITY.pem, **data})
+    assert (await node.core.handle(request)).warnings
+    with pytest.raises(Unauthenticated):
+        await node.auth("auth/m/login", token="", certificates=AUTHORITY.issue().chain)
+
+
+@pytest.mark.parametrize("audience", [{}, {"aud": "us"}, {"aud": []}])
+async def test_an_empty_bound_audience_does_not_lift_the_constraint(audience: dict[str, Any]) -> None:
+    with issuer() as provider:
+        node = await node_with(OidcMethod())
+        await node.ask("update", "auth/m/config", {"jwt_validation_pubkeys": [provider.pem()]})
+        await node.ask("update", "auth/m/role/ci", {"user_claim": "sub", "bound_subject": "a", "bound_audiences": [""]})
+        token = provider.token(sub="a", iat=int(node.time), **audience)
+        assert "aud" in (await node.ask("update", "auth/m/explain/ci", {"jwt": token}))["reason"]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "data"),
+    [
+        (ApproleMethod(), "role/web", {"token_policies": [" Root"]}),
+        (UserpassMethod(), "users/ada", {"password": "a-long-password", "policies": "root"}),
+        (CertMethod(), "certs/web", {"certificate": AUTHORITY.pem, "token_policies": "root"}),
+        (RadiusMethod(), "users/ada", {"policies": "root"}),
+        (RadiusMethod(), "config", {"host": "127.0.0.1", "secret": "s", "token_policies": "root"}),
+        (RadiusMethod(), "config", {"host": "127.0.0.1", "secret": "s", "unregistered_user_policies": "root"}),
+    ],
+)
+async def test_granting_the_root_policy_is_reported(
+    method: Engine, path: str, data: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await node_with(method)
+    (warning,) = (await node.core.handle(node.request("update", f"auth/m/{path}", data))).warnings
+    assert "root policy" in warning
+    assert await findings(node) == [(f"auth/m/{path}", "warn")]
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    with pytest.raises(InvalidArgument, match="root policy"):
+        await node.ask("update", f"auth/m/{path}", data)
+
+
+async def test_a_role_with_the_root_policy_neither_issues_nor_renews_a_root_token() -> None:
+    node, chain = await node_with(CertMethod()), AUTHORITY.issue().chain
+    await node.ask("update", "auth/m/certs/web", {"certificate": AUTHORITY.pem})
+    token = (await node.auth("auth/m/login", token="", certificates=chain))["client_token"]
+    await node.ask("update", "auth/m/certs/web", {"token_policies": "Root"})
+    with pytest.raises(FailedPrecondition, match="root policy"):
+        await node.auth("auth/m/login", token="", certificates=chain)
+    with contextlib.suppress(FailedPrecondition):
+        await node.auth("auth/token/renew-self", token=token, certificates=chain)
+    assert (await node.ask("read", "auth/token/lookup-self", token=token))["policies"] == ["default"]
 
 
 @pytest.mark.parametrize(("age_s", "accepted"), [(600, True), (661, False), (None, False)])
@@ -167,6 +236,7 @@ async def test_max_age_is_sent_to_the_provider_and_checked(age_s: int | None, ac
         {"bound_claims": {"team": []}},
         {"bound_claims": {"team": None}},
         {"bound_subject": "{{ identity.entity.id }}"},
+        {"bound_audiences": [""]},
         {"max_age": 60},
     ],
 )

@@ -419,7 +419,6 @@ async def test_what_is_open_to_unknown_clients_is_the_login_alone() -> None:
         ({"password": PASSWORD, "token_ttl": "soon"}, "token_ttl"),
         ({"password": PASSWORD, "token_ttl": "2h", "token_max_ttl": "1h"}, "token_ttl"),
         ({"password": PASSWORD, "token_type": "x"}, "token_type"),
-        ({"password": PASSWORD, "token_policies": "root"}, "token_policies"),
         ({"password": PASSWORD, "token_bound_cidrs": "here"}, "token_bound_cidrs"),
         ({"password": PASSWORD, "token_type": "batch", "token_num_uses": 2}, "token_num_uses"),
         ({"password": PASSWORD, "colour": "red"}, "data"),

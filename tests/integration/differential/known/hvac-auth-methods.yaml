@@ -6,7 +6,7 @@
   fields: [status]
   difference: Tidying returns its result with status 200 instead of 202.
   reason: It runs within the request.
-- requests: [POST auth/kubernetes/login, POST auth/aws/login]
+- requests: [POST auth/aws/login]
   fields: [status]
   difference: A login whose provider cannot be reached returns 503.
   reason: The credentials were not rejected, so the client should retry.

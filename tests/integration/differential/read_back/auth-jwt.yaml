@@ -19,6 +19,6 @@ objects:
       oidc_response_types: {oidc_response_mode: form_post}
   role/sample:
     base: {user_claim: sub, bound_audiences: [app], allowed_redirect_uris: [$URL]}
-    values: {role_type: jwt, bound_claims_type: glob, expiration_leeway: -1}
+    values: {role_type: jwt, bound_claims_type: glob, expiration_leeway: -1, bound_audiences: [b, "", b]}
   oidc/callback:
     skip: {"*": a login}
