@@ -94,6 +94,7 @@ class Contexts:
             api_url=self._api_url,
             mount_ttl_s=(route.mount.config.default_lease_ttl_s if route.mount else 0) or self._default_ttl_s,
             mount_max_ttl_s=route.mount.config.max_lease_ttl_s if route.mount else 0,
+            mount_uuid=route.mount.uuid if route.mount else "",
         )
 
     def from_cached(

@@ -237,6 +237,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     default_ttl_s: int = 0
     api_url: str = ""
     delegate: Delegate | None = None
+    mount_uuid: str = ""
+    """The mount's UUID; empty outside a request."""
     vault_mode: bool = False
     """Whether the cluster is in Vault mode. Rights depend on this, and responses on `like_vault`."""
 

@@ -61,9 +61,53 @@ CHANGES: Sequence[Change] = (
         "They are listed as written, unknown options are ignored with a warning, and the default tag is `vault`.",
     ),
     Change(
+        "PKI certificates",
+        "`signature_bits` applies to EC issuers, a subject from a CSR is copied byte for byte, and `use_csr_sans`"
+        " ignores `other_sans`.",
+        "The curve selects the hash, the subject gets Vault's string types, and `other_sans` is added.",
+    ),
+    Change(
+        "PKI roles",
+        "Empty `cn_validations`, `signature_bits` and `not_before_duration` stay empty, and a rewritten role keeps its"
+        " `serial_number_source`.",
+        "Vault's defaults apply.",
+    ),
+    Change(
+        "PKI issuers",
+        "A write to `issuer/NAME` keeps the settings that it omits.",
+        "It resets them, including the name and `usage`. PATCH keeps them.",
+    ),
+    Change(
+        "PKI responses",
+        "A missing issuer or key has status 404, `issuer/NAME/crl/delta` is DER, and deleting an EAB key returns 204.",
+        "The status is 500, which Terraform needs, the CRL is JSON, and the deletion returns 200. A new root and"
+        " `tidy-status` report Vault's defaults.",
+    ),
+    Change(
+        "SSH CA",
+        "A generated key has no final newline, `public_key` omits the comment, and importing a key returns 204.",
+        "The key is returned as it was written or with a newline, and importing it returns it too.",
+    ),
+    Change("SSH certificates", "An RSA CA signs with SHA-512 by default.", "It signs with SHA-256."),
+    Change(
         "KV mounts",
         "A mount that was enabled as `kv` without a version has the option `version=1`.",
         "It has no such option.",
+    ),
+    Change(
+        "KV metadata",
+        "It does not name who changed a secret.",
+        "It has `last_updated_by`, `created_by` and `deleted_by`, with the caller's display name and entity.",
+    ),
+    Change(
+        "KV settings",
+        "A secret's own `max_versions` and `delete_version_after` override the mount's.",
+        "The higher `max_versions` and the shorter `delete_version_after` apply.",
+    ),
+    Change(
+        "KV version 1",
+        "`lease_duration` is 0 unless the secret has a `ttl` key or a default TTL is set.",
+        "It is 32 days then, so clients that poll by this value see a change that much later.",
     ),
     Change(
         "Alias metadata",

@@ -14,6 +14,7 @@ from holdfast.common import json_worker
 from holdfast.common.json_codec import is_expensive_value
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.json_data import encode_data
+from holdfast.engines.kv.attribution import attributed
 from holdfast.engines.kv.check_and_set import check_options
 from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.details import secret_details, select_version, version_details
@@ -49,7 +50,7 @@ _METADATA_ADVICE = "writing settings or tags requires write access to the secret
 async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
     """Write a new version."""
     content = await content_from_request(ctx)
-    secret, mount = await load_for_update(ctx, view), await read_settings(view)
+    secret, mount = await load_for_update(ctx, view), await read_settings(view, vault_mode=ctx.vault_mode)
     if secret is not None and (name := ctx.data["version_id"]) and (number := secret.number_of(name)) is not None:
         return await _handle_repeated_write(ctx, view, secret, number, content)
     check_options(ctx.data, secret, required=mount.cas_required)
@@ -63,7 +64,7 @@ async def write_data(ctx: HandlerContext, view: StorageView) -> Response:
 async def patch_data(ctx: HandlerContext, view: StorageView) -> Response:
     """Write a new version by applying a JSON merge patch (RFC 7396) to the current version."""
     patch = secret_data(ctx.data)
-    secret, mount = await load_for_update(ctx, view), await read_settings(view)
+    secret, mount = await load_for_update(ctx, view), await read_settings(view, vault_mode=ctx.vault_mode)
     if secret is None:
         raise not_found()
     check_options(ctx.data, secret, required=mount.cas_required)
@@ -153,7 +154,8 @@ async def _add_version(
     number = changed.newest
     if data.get("tags") is not None:
         changed = changed.with_tags(number, data["tags"])
-    store(ctx, view, before, changed)
+    operation = "create" if before is None else ctx.operation.value
+    store(ctx, view, before, attributed(ctx, changed, operation, created=number))
     view.put(version_data_key(secret, number), await transit_encrypt(ctx, secret.key, content.stored))
     await prune(view, ctx.fields["path"], secret, dropped, mount, ctx.now)
     return _write_response(ctx, changed, number)

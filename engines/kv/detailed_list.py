@@ -7,7 +7,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any
 
-from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin import Boolean, HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.names import paced, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.details import details_in_list
@@ -26,11 +26,26 @@ where the cursor does not reveal a name that is hidden from the caller.
 """
 
 
+EXCLUDE_DELETED = {"exclude_deleted": Boolean("Omit secrets whose current version is deleted.", default=False)}
+
+
 class DetailedLister(Lister):
     """A list handler that also returns each secret's metadata if the request sets `details`."""
 
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return await (self._detailed(ctx, view) if ctx.data["details"] else super().__call__(ctx, view))
+        if ctx.data["details"]:
+            return await self._detailed(ctx, view)
+        if not ctx.data["exclude_deleted"]:
+            return await super().__call__(ctx, view)
+        page = await select_page(ctx, partial(self._visible, ctx, view), presorted=True)
+        return Response(data={"keys": page.keys} | ({"more": page.more} if ctx.data["more"] else {}))
+
+    async def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
+        """Yield the names that follow `after`; with `exclude_deleted`, not those whose current version is deleted."""
+        async for name in super().names(ctx, view, after):
+            secret = await _load(ctx, view, name) if ctx.data["exclude_deleted"] and name[-1] != "/" else None
+            if not (secret and (version := secret.version(0)) and version.deleted(ctx.now)):
+                yield name
 
     async def _detailed(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the metadata of each listed secret in `secrets`.

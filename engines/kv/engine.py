@@ -26,10 +26,11 @@ from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
+from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
 from holdfast.engines.kv.database_rotation import Databases
-from holdfast.engines.kv.detailed_list import DetailedLister
+from holdfast.engines.kv.detailed_list import EXCLUDE_DELETED, DetailedLister
 from holdfast.engines.kv.details import read_with_details, select_version_to_read
 from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.fields import (
@@ -215,7 +216,7 @@ async def delete_latest(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete the current version, if there is one."""
     secret = await load_for_update(ctx, view)
     if secret is not None:
-        store(ctx, view, secret, secret.with_deleted([secret.current], ctx.now))
+        _delete(ctx, view, secret, [secret.current])
     return _EMPTY_RESPONSE
 
 
@@ -224,8 +225,13 @@ async def delete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     numbers = ctx.data["versions"]
     secret = await load_for_update(ctx, view)
     if secret is not None:
-        store(ctx, view, secret, secret.with_deleted(numbers, ctx.now))
+        _delete(ctx, view, secret, numbers)
     return _EMPTY_RESPONSE
+
+
+def _delete(ctx: HandlerContext, view: StorageView, secret: Secret, numbers: Sequence[int]) -> None:
+    if live := [number for number in numbers if (version := secret.versions.get(number)) and version.readable(ctx.now)]:
+        store(ctx, view, secret, attributed(ctx, secret.with_deleted(live, ctx.now), ctx.operation.value, deleted=live))
 
 
 async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
@@ -233,7 +239,9 @@ async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     numbers = ctx.data["versions"]
     secret = await load_for_update(ctx, view)
     if secret is not None:
-        store(ctx, view, secret, secret.with_undeleted(numbers, ctx.now, await read_settings(view)))
+        changed = secret.with_undeleted(numbers, ctx.now, await read_settings(view, vault_mode=ctx.vault_mode))
+        if changed is not secret:
+            store(ctx, view, secret, attributed(ctx, without_deletions(changed, numbers), "undelete"))
     return _EMPTY_RESPONSE
 
 
@@ -376,7 +384,7 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.LIST: OperationSpec(
                 with_recovery_info(SearchingLister(DetailedLister("data/", effects.LIST), readable_custom_metadata)),
                 "List the keys under a path, or search below it.",
-                {**DETAILED_PAGE, **SEARCH},
+                {**DETAILED_PAGE, **SEARCH, **EXCLUDE_DELETED},
             ),
             Operation.DELETE: OperationSpec(
                 with_recovery_info(delete_secret), "Delete a secret with all its versions.", DELETION

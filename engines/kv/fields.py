@@ -11,7 +11,7 @@ from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.names import PAGING
-from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT, Secret
+from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import STAGES_MAX
 from holdfast.proto.errors import InvalidArgument
 
@@ -117,9 +117,11 @@ VERSIONS: Mapping[str, Field] = {
     )
 }
 
+_MAX_VERSIONS_MAX = 2**32 - 1
+
 SETTINGS: Mapping[str, Field] = {
     "max_versions": Integer(
-        "The number of versions to retain. 0 selects the default of 10.", maximum=MAX_VERSIONS_LIMIT
+        "The number of versions to retain. 0 selects the default of 10.", maximum=_MAX_VERSIONS_MAX
     ),
     "cas_required": Boolean("Require options.cas (check-and-set) on every write."),
     "delete_version_after": Duration(
@@ -229,7 +231,7 @@ def secret_data(data: Mapping[str, Any]) -> dict[str, Any]:
 
 MOUNT_SETTINGS: Mapping[str, Field] = {
     "max_versions": Integer(
-        "The default number of versions to retain for each secret. 0 means 10.", maximum=MAX_VERSIONS_LIMIT
+        "The default number of versions to retain for each secret. 0 means 10.", maximum=_MAX_VERSIONS_MAX
     ),
     "cas_required": Boolean("Require options.cas (check-and-set) on every write to any secret."),
     "delete_version_after": Duration('The default time after which a new version is deleted. "0s" means never.'),

@@ -29,22 +29,23 @@ SECRETS_MAX = 500
 _YIELD_EVERY = 20
 """How many secrets to import before yielding to the event loop: a few milliseconds of work."""
 
+VERSION_FIELDS: Mapping[str, Field] = {
+    "version": Integer(
+        "The version number: the current version plus one, or any number if the secret has no version.",
+        required=True,
+        minimum=1,
+        maximum=VERSION_NUMBER_MAX,
+    ),
+    "created_time": Timestamp("When the version was written. Defaults to now."),
+    "deletion_time": Timestamp("When the version was or will be deleted."),
+    "destroyed": Boolean("Whether the version's data was permanently destroyed.", default=False),
+    "data": Object("The version's data. Omit it for a destroyed version.", secret=True),
+}
 IMPORT: Mapping[str, Field] = {
     "versions": Objects(
         "The versions, oldest first.",
         required=True,
-        members={
-            "version": Integer(
-                "The version number: the current version plus one, or any number if the secret has no version.",
-                required=True,
-                minimum=1,
-                maximum=VERSION_NUMBER_MAX,
-            ),
-            "created_time": Timestamp("When the version was written. Defaults to now."),
-            "deletion_time": Timestamp("When the version was or will be deleted."),
-            "destroyed": Boolean("Whether the version's data was permanently destroyed.", default=False),
-            "data": Object("The version's data. Omit it for a destroyed version.", secret=True),
-        },
+        members=VERSION_FIELDS,
     ),
     "created_time": Timestamp("When the secret was created. Used only if the secret does not exist yet."),
     **SETTINGS,
@@ -82,7 +83,7 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
     Settings are applied first, so that the source's `max_versions` governs retention. Raise Conflict if a version
     number does not directly follow the newest version.
     """
-    before, mount = await load_for_update(ctx, view), await read_settings(view)
+    before, mount = await load_for_update(ctx, view), await read_settings(view, vault_mode=ctx.vault_mode)
     await ctx.authorize(effects.IMPORT)
     await ctx.authorize(effects.WRITE, operation=Operation.CREATE if before is None else Operation.UPDATE)
     await effects.authorize_metadata_changes(ctx, before)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.engines.kv.attribution import add_to_metadata
 from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
 from holdfast.engines.kv.effects import AWS_ACTIONS, DESCRIBE, authorize_metadata_changes
@@ -23,6 +24,7 @@ from holdfast.engines.kv.records import (
 from holdfast.engines.kv.resource_policy import denies, parse_statements
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
 from holdfast.engines.kv.rotation import rotation_status
+from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _EMPTY_RESPONSE = Response()
@@ -35,7 +37,8 @@ async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is None:
         raise not_found()
     if not ctx.data["details"]:
-        return Response(data=secret_metadata(secret))
+        metadata = secret_metadata(secret)
+        return Response(data=add_to_metadata(metadata, secret) if ctx.like_vault else metadata)
     status = {"rotation": await rotation_status(ctx, view, secret), "accessed": await last_access_date(view, secret)}
     return Response(data={**all_details(secret), **status})
 
@@ -67,7 +70,7 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if changes or before is None:
         secret = secret.with_settings(**changes)
         store(ctx, view, before, secret)
-    return Response(data=details_in_list(secret)) if ctx.data["details"] else _EMPTY_RESPONSE
+    return Response(data=details_in_list(secret)) if ctx.data["details"] else _settings_response(ctx)
 
 
 async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
@@ -79,7 +82,7 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     await authorize_metadata_changes(ctx, secret, _PATCH_ADVICE)
     if any(change is not None for change in changes.values()):
         store(ctx, view, secret, secret.with_settings(**changes))
-    return _EMPTY_RESPONSE
+    return _settings_response(ctx)
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
@@ -97,4 +100,10 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("purge_protection requires a recovery_window: send both", field="recovery_window")
     if after != before:
         view.put(CONFIG, after.encode())
-    return _EMPTY_RESPONSE
+    return _settings_response(ctx)
+
+
+def _settings_response(ctx: HandlerContext) -> Response:
+    if (ctx.data["max_versions"] or 0) <= MAX_VERSIONS_LIMIT:
+        return _EMPTY_RESPONSE
+    return Response(warnings=(f"max_versions is stored, but a secret retains at most {MAX_VERSIONS_LIMIT:,} versions",))

@@ -13,6 +13,7 @@ A secret's records change in one batch, so metadata never refers to missing data
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Any
@@ -25,7 +26,7 @@ from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.resource_policy import check_policy
-from holdfast.engines.kv.secret import MountSettings, Secret
+from holdfast.engines.kv.secret import MountSettings, Secret, VaultMountSettings
 from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned
 from holdfast.engines.kv.versions import Version
@@ -149,9 +150,10 @@ def _first_version(plain: UnversionedSecret, secret_id: str) -> Secret:
     return Secret(id=secret_id, created=plain.written, updated=plain.written, newest=1, versions=versions)
 
 
-async def read_settings(view: StorageView) -> MountSettings:
-    """Return the mount's configuration. Raise Corruption if it is malformed."""
-    return await view.parsed(CONFIG, _settings_of)
+async def read_settings(view: StorageView, *, vault_mode: bool = False) -> MountSettings:
+    """Return the mount's configuration. Raise Corruption if it is malformed. vault_mode: needed to add versions."""
+    settings = await view.parsed(CONFIG, _settings_of)
+    return _for_vault_mode(settings) if vault_mode else settings
 
 
 def _settings_of(record: bytes | None) -> MountSettings:
@@ -161,6 +163,11 @@ def _settings_of(record: bytes | None) -> MountSettings:
         return MountSettings.decode(record)
     except (msgspec.MsgspecError, ValueError):
         raise Corruption("a mount's configuration is corrupt: restore this node from its peers") from None
+
+
+@functools.lru_cache(maxsize=64)
+def _for_vault_mode(settings: MountSettings) -> MountSettings:
+    return VaultMountSettings(**msgspec.structs.asdict(settings))
 
 
 async def _parse(content: Content) -> dict[str, Any]:

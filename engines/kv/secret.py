@@ -19,8 +19,8 @@ from holdfast.engines.kv.versions import Attributes, Version, hex_id_of, id_of
 
 MAX_VERSIONS_DEFAULT = 10
 
-MAX_VERSIONS_LIMIT = 1000
-"""The upper limit of `max_versions`. The metadata of all versions is one record, which every change rewrites."""
+MAX_VERSIONS_LIMIT = 10_000
+"""The most versions that are retained. The metadata of all versions is one record, which every change rewrites."""
 
 _FORMAT = 1
 
@@ -41,6 +41,14 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
     purge_protection: bool = False
     format: int = _FORMAT
 
+    def versions_for(self, own: int) -> int:
+        """Return the max_versions that applies to a secret with its own setting."""
+        return own or self.max_versions
+
+    def lifetime_s_for(self, own_s: int) -> int:
+        """Return the delete_version_after that applies to a secret with its own setting."""
+        return own_s or self.delete_version_after_s
+
     def encode(self) -> bytes:
         return msgspec.msgpack.encode(self)
 
@@ -51,6 +59,16 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
         if settings.format != _FORMAT:
             raise ValueError(f"the mount's settings have the unknown format {settings.format}: upgrade this node")
         return settings
+
+
+class VaultMountSettings(MountSettings, frozen=True, kw_only=True):
+    """A mount's settings in Vault mode, where they also bound a secret's own."""
+
+    def versions_for(self, own: int) -> int:
+        return max(own, self.max_versions)
+
+    def lifetime_s_for(self, own_s: int) -> int:
+        return min(own_s, self.delete_version_after_s) or own_s or self.delete_version_after_s
 
 
 class Secret(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +89,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     guarded: whether the secret has a resource policy (`resource_policy.py`).
     replicas: the clusters that AWS clients requested replication to.
     arrived: when a move or copy put the secret at its path. Only a restore reads it, so older releases may drop it.
+    attribution: who changed the secret (`attribution.py`). It is only displayed, so older releases may drop it.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
     """
 
@@ -94,6 +113,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     guarded: bool = False
     replicas: tuple[str, ...] = ()
     arrived: datetime | msgspec.UnsetType = msgspec.UNSET
+    attribution: bytes | msgspec.UnsetType = msgspec.UNSET
     deleted: datetime | None = None
     purged: datetime | None = None
     format: int = _FORMAT
@@ -168,7 +188,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         self, number: int, version: Version, mount: MountSettings, labels: Iterable[str] = (CURRENT,)
     ) -> tuple[Secret, list[int]]:
         """Add a version as `with_new_version` does. `number` must be the next number, unless there are no versions."""
-        retained = self.max_versions or mount.max_versions or MAX_VERSIONS_DEFAULT
+        retained = min(mount.versions_for(self.max_versions) or MAX_VERSIONS_DEFAULT, MAX_VERSIONS_LIMIT)
         oldest = number - retained + 1 if number - self.oldest >= retained else self.oldest
         versions = {**self.versions, number: version}
         labelled: dict[str, int] = {}
@@ -314,7 +334,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         return secret
 
     def _deletion_after(self, now: datetime, mount: MountSettings) -> datetime | None:
-        after_s = self.delete_version_after_s or mount.delete_version_after_s
+        after_s = mount.lifetime_s_for(self.delete_version_after_s)
         return now + timedelta(seconds=after_s) if after_s else None
 
     def _with_versions(self, changed: Mapping[int, Version]) -> Secret:

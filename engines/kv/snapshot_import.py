@@ -6,7 +6,6 @@ Unlike `importing.py`, they reproduce Vault's state exactly, apply no retention,
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
@@ -28,8 +27,9 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.core.request import PATH_BYTES_MAX
+from holdfast.engines.kv.attribution import Actor, with_actors
 from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
-from holdfast.engines.kv.importing import IMPORT, SECRETS_MAX, VERSION_NUMBER_MAX
+from holdfast.engines.kv.importing import SECRETS_MAX, VERSION_FIELDS, VERSION_NUMBER_MAX
 from holdfast.engines.kv.records import decode_secret, new_secret, version_data_key
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
 from holdfast.engines.kv.unversioned import encode_unversioned
@@ -44,12 +44,17 @@ _SETTINGS = {
 }
 _PATH = Text("The path of the secret, relative to the mount.", required=True, bytes_max=PATH_BYTES_MAX)
 
+_ACTOR = Object("Who made the change.", members={name: Text(f"Vault's {name}.") for name in Actor.__struct_fields__})
+
 _VERSIONED: Mapping[str, Field] = {
     "path": _PATH,
     "created_time": Timestamp("When the secret was created."),
     "updated_time": Timestamp("When the secret was last updated."),
     "oldest_version": Integer("The value of oldest_version in Vault.", default=0, maximum=VERSION_NUMBER_MAX),
-    "versions": dataclasses.replace(IMPORT["versions"], required=False),
+    "versions": Objects(
+        "The versions, oldest first.", members={**VERSION_FIELDS, "created_by": _ACTOR, "deleted_by": _ACTOR}
+    ),
+    "last_updated_by": _ACTOR,
     **_SETTINGS,
 }
 _UNVERSIONED: Mapping[str, Field] = {"path": _PATH, "data": Object("The secret.", required=True, secret=True)}
@@ -82,6 +87,12 @@ async def _import_versioned(ctx: HandlerContext, view: StorageView) -> Response:
             versions=dict(sorted(versions.items())),
             **settings(entry, _SETTINGS),
         )
+        if last := entry["last_updated_by"]:
+            created, deleted = (
+                {version["version"]: Actor(**version[name]) for version in entry["versions"] if version[name]}
+                for name in ("created_by", "deleted_by")
+            )
+            secret = with_actors(secret, Actor(**last), created, deleted)
         view.put(key, secret.encode())
     return Response()
 

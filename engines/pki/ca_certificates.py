@@ -26,18 +26,21 @@ class CaCertificate:
     authority_id: x509.AuthorityKeyIdentifier
     has_name_constraints: bool
     fast_key: bool
+    key_type: str
 
 
 @functools.lru_cache(maxsize=_CACHED_MAX)
 def parse_ca(der: bytes) -> CaCertificate:
     """Parse a stored CA certificate."""
     certificate = x509.load_der_x509_certificate(der)
+    key_type, bits = keys.type_and_bits(certificate.public_key())
     return CaCertificate(
         subject=certificate.subject,
         not_after=int(certificate.not_valid_after_utc.timestamp()),
         authority_id=_authority_id(certificate),
         has_name_constraints=any(extension.oid == x509.NameConstraints.oid for extension in certificate.extensions),
-        fast_key=keys.is_fast(*keys.type_and_bits(certificate.public_key())),
+        fast_key=keys.is_fast(key_type, bits),
+        key_type=key_type,
     )
 
 

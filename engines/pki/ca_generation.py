@@ -10,13 +10,16 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
+from holdfast.engines.pki import ca_subject, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import issuers, keys, name_constraints, records
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki import x509_builder as certificates
+from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.issuance import (
     FORMAT,
     VALIDITY_FIELDS,
+    effective_signature_bits,
+    expand_urls,
     format_certificate,
     format_private_key,
     limit_to_issuer_expiry,
@@ -24,16 +27,14 @@ from holdfast.engines.pki.issuance import (
     urls_of,
 )
 from holdfast.engines.pki.issue_sign import CSR, ISSUER
-from holdfast.engines.pki.records import ALWAYS_ERR, Certificate, Issuer, Key
+from holdfast.engines.pki.records import ALWAYS_ERR, Certificate, Issuer, Key, Urls
 from holdfast.engines.pki.role import SUBJECT, check_signature_bits, flag
 from holdfast.engines.pki.x509_builder import (
-    LEGACY_ORDER,
+    CA_USAGES,
     SUBJECT_ORDERS,
-    VAULT_ORDER,
     CertificateTemplate,
     EncodedExtension,
     SigningCa,
-    Subject,
     SubjectAltNames,
 )
 from holdfast.proto.errors import InvalidArgument
@@ -70,6 +71,9 @@ REQUEST: Mapping[str, Field] = {
     **_KEY,
     **FORMAT,
     "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
+    "key_usage": Texts("The key usages that the CSR requests, such as CertSign and CRLSign."),
+    **dict.fromkeys(("ttl", "not_before_duration"), Duration("Has no effect: a CSR has no validity period.")),
+    "not_after": Text("Has no effect: a CSR has no validity period."),
 }
 ROOT: Mapping[str, Field] = {
     **names.NAME_FIELDS,
@@ -94,6 +98,12 @@ INTERMEDIATE: Mapping[str, Field] = {
     "enforce_leaf_not_after_behavior": flag(
         "Apply the issuer's leaf_not_after_behavior, instead of shortening the validity to that of the issuer."
     ),
+    "skid": Text(
+        "The subject key identifier, in hex. Defaults to the hash of the key.",
+        pattern="([0-9A-Fa-f]{2}:?)+",
+        rule="hexadecimal bytes, with or without colons",
+    ),
+    "issuer_name": Text("Has no effect: signing does not create an issuer."),
     "signature_bits": _KEY["signature_bits"],
     "use_pss": _KEY["use_pss"],
 }
@@ -115,7 +125,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
     plan = CertificateTemplate(
         public=keys.public_of(private),
-        subject=await _subject(view, data),
+        subject=ca_subject.from_request(data),
         names=_names(data),
         authority=True,
         serial=records.new_serial(ctx),
@@ -123,11 +133,16 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
         not_before=now - data["not_before_duration"],
         not_after=_ca_not_after(ctx, warnings),
         key_usage=certificates.usages(data["key_usage"]),
-        extensions=_name_constraints(data),
+        name_constraints=_name_constraints(data),
+        urls=await _root_urls(view, warnings),
     )
-    certificate = await ctx.compute(certificates.sign, plan, _self_signer(data, private))
+    plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
+    certificate = await ctx.compute(certificates.sign, plan, _self_signer(ctx, private))
     issuer_id = await issuers.add(ctx, view, certificate, key_id, data["issuer_name"])
     issuer = (await records.resolve_issuer(view, issuer_id))[1]
+    if ctx.like_vault:  # Vault signs a root's CRLs as it signed the root
+        issuer = msgspec.structs.replace(issuer, revocation_algorithm=certificates.algorithm_of(certificate))
+        records.save(view, f"issuers/{issuer_id}", issuer)
     body = {**format_certificate(data, certificate, issuer, private if ctx.fields["kind"] == EXPORTED else None)}
     for name in ("ca_chain", "authority_key_id"):
         del body[name]
@@ -135,7 +150,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
         "issuer_id": issuer_id,
         "issuer_name": data["issuer_name"],
         "key_id": key_id,
-        "key_name": data["key_name"],
+        "key_name": (await records.load_index(view)).keys[key_id].name,
     }
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     return Response(data=body | identifiers, warnings=(*warnings, *await _missing_url_warnings(view)))
@@ -145,9 +160,15 @@ async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a CSR for an intermediate CA, with a new or existing key."""
     data = ctx.data
     key_id, private = await _key(ctx, view)
-    csr = await ctx.compute(
-        _build_csr, await _subject(view, data), _names(data), _self_signer(data, private), data["add_basic_constraints"]
+    plan = CertificateTemplate(
+        public=keys.public_of(private),
+        subject=ca_subject.from_request(data),
+        names=_names(data),
+        constraints=data["add_basic_constraints"],
+        key_usage=certificates.usages(data["key_usage"]),
     )
+    plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
+    csr = await ctx.compute(_build_csr, plan, _self_signer(ctx, private))
     pem = data["format"] != "der"
     body = {"csr": forms.pem(csr, "CERTIFICATE REQUEST") if pem else forms.to_base64(csr), "key_id": key_id}
     if ctx.fields["kind"] == EXPORTED:
@@ -155,8 +176,20 @@ async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=body)
 
 
-def _build_csr(subject: Subject, requested: SubjectAltNames, authority: SigningCa, constraints: bool) -> bytes:  # noqa: FBT001
-    return certificates.build_csr(subject, requested, authority, constraints=constraints)
+def _build_csr(plan: CertificateTemplate, authority: SigningCa) -> bytes:
+    return certificates.build_csr(
+        plan.subject, plan.names, authority, constraints=plan.constraints, key_usage=plan.key_usage
+    )
+
+
+async def _root_urls(view: StorageView, warnings: list[str]) -> Urls:
+    """Return the mount's URLs for a new root, or none if a template needs what is not known yet."""
+    settings = await records.load_settings(view)
+    try:
+        return expand_urls(settings, settings.urls, "")
+    except InvalidArgument:
+        warnings.append("the root certificate has no CRL or OCSP URLs, because their templates cannot be expanded yet")
+        return Urls()
 
 
 async def cross_sign(ctx: HandlerContext, view: StorageView) -> Response:
@@ -181,9 +214,7 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     elif not_after > issuer_not_after:
         not_after = issuer_not_after
         warnings.append("the certificate's validity was shortened so that it expires with its issuer")
-    subject = await _subject(
-        view, {**data, "common_name": data["common_name"] or names.csr_common_name(request)}, request
-    )
+    subject = ca_subject.from_request({**data, "common_name": data["common_name"] or names.csr_common_name(request)})
     if not (subject.common_name or subject.organization or data["use_csr_values"]):
         raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")
     plan = CertificateTemplate(
@@ -191,28 +222,38 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         authority=True,
         serial=records.new_serial(ctx),
         subject=subject,
-        names=_names(data),
+        names=_names({**data, "common_name": subject.common_name}),
+        key_id=bytes.fromhex(data["skid"].replace(":", "")),
         path_length=_path_length(data, ca_cert),
         not_before=int(ctx.now.timestamp()) - data["not_before_duration"],
         not_after=not_after,
         key_usage=certificates.usages(data["key_usage"]),
-        extensions=_name_constraints(data),
+        name_constraints=_name_constraints(data),
+        reencode_request=ctx.like_vault,
         urls=await urls_of(view, issuer_id, issuer),
     )
     if data["use_csr_values"]:
         plan = _with_csr_values(plan, request, data)
+        if ctx.like_vault and data["other_sans"]:
+            plan = certificates.with_other_names(plan, names.parse_requested_sans(data).others)
+    plan = await ca_subject.preserve(view, plan, request, order=data["subject_order"])
     authority = SigningCa(
         certificate=issuer.certificate,
         private=await records.load_private_key(view, issuer),
-        signature_bits=_signature_bits(data),
+        signature_bits=_signature_bits(ctx, parse_ca(issuer.certificate).key_type),
         pss=data["use_pss"],
     )
     certificate = await ctx.compute(certificates.sign, plan, authority)
-    name_constraints.check(certificate, issuer.chain)
+    try:
+        name_constraints.check(certificate, issuer.chain)
+    except InvalidArgument:  # a CA's name, such as "Issuing", is not meant as a host name
+        plan = msgspec.structs.replace(plan, names=_names({**data, "common_name": ""}))
+        certificate = await ctx.compute(certificates.sign, plan, authority)
+        name_constraints.check(certificate, issuer.chain)
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     body = format_certificate(data, certificate, issuer, None)
-    if data["format"] != "der":  # as in Vault, the chain starts with the new CA
-        body["ca_chain"] = [forms.pem(certificate), *body["ca_chain"]]
+    encode = forms.to_base64 if data["format"] == "der" else forms.pem
+    body["ca_chain"] = [encode(certificate), *body["ca_chain"]]  # as in Vault, the chain starts with the new CA
     return Response(data=body, warnings=(*warnings, *await _missing_url_warnings(view)))
 
 
@@ -256,22 +297,21 @@ def _with_csr_values(
     """Add the CSR's subject and extensions to a CA's template. The CSR can tighten constraints but not relax them."""
     basic = name_constraints.extension_of(csr, x509.BasicConstraints)
     lengths = [length for length in (plan.path_length, basic and basic.path_length) if length not in (None, -1)]
-    in_csr = name_constraints.extension_of(csr, x509.NameConstraints)
+    constraints = _name_constraints(data, name_constraints.extension_of(csr, x509.NameConstraints))
+    key_usage = (*CA_USAGES, *plan.key_usage, *certificates.usages(certificates.csr_key_usage(csr)))
     return msgspec.structs.replace(
         plan,
         request=forms.csr_der(csr),
         names=names.csr_sans(csr),
         path_length=min(lengths, default=-1),
-        key_usage=(*plan.key_usage, *certificates.usages(certificates.csr_key_usage(csr))),
-        extensions=(*certificates.copy_extensions(csr), *_name_constraints(data, in_csr)),
+        name_constraints=constraints,
+        extensions=certificates.copy_extensions(csr, key_usage, constraints),
     )
 
 
-def _name_constraints(
-    data: Mapping[str, Any], in_csr: x509.NameConstraints | None = None
-) -> tuple[EncodedExtension, ...]:
+def _name_constraints(data: Mapping[str, Any], in_csr: x509.NameConstraints | None = None) -> EncodedExtension | None:
     constraints = name_constraints.from_request(data, in_csr)
-    return (certificates.encode_extension(constraints, critical=True),) if constraints else ()
+    return certificates.encode_extension(constraints, critical=True) if constraints else None
 
 
 async def generate_key(ctx: HandlerContext, view: StorageView) -> Response:
@@ -305,43 +345,23 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
     return await issuers.add_key(ctx, view, private, data["key_name"]), private
 
 
-def _self_signer(data: Mapping[str, Any], private: bytes) -> SigningCa:
-    return SigningCa(private=private, signature_bits=_signature_bits(data), pss=data["use_pss"])
+def _self_signer(ctx: HandlerContext, private: bytes) -> SigningCa:
+    key_type, _ = keys.type_and_bits(keys.load(private).public_key())
+    return SigningCa(private=private, signature_bits=_signature_bits(ctx, key_type), pss=ctx.data["use_pss"])
 
 
-def _signature_bits(data: Mapping[str, Any]) -> int:
-    check_signature_bits(data["signature_bits"])
-    return int(data["signature_bits"])
-
-
-async def _subject(
-    view: StorageView, data: Mapping[str, Any], csr: x509.CertificateSigningRequest | None = None
-) -> Subject:
-    """Build a CA's subject. A reissued or cross-signed CA must keep its DN, or its certificates no longer chain."""
-    subject = Subject(
-        order=data["subject_order"] or VAULT_ORDER,
-        check_lengths=False,
-        common_name=data["common_name"],
-        serial_number=data["serial_number"],
-        user_ids=data["user_ids"],
-        **{name: data[name] for name in SUBJECT},
-    )
-    legacy = msgspec.structs.replace(subject, order=LEGACY_ORDER)
-    try:
-        name, legacy_name = certificates.name_of(subject), certificates.name_of(legacy)
-    except ValueError:  # signing reports the invalid attribute
-        return subject
-    if data["subject_order"] or name == legacy_name:
-        return subject
-    known = [csr.subject] if csr else []
-    for issuer_id in (await records.load_index(view)).issuers:
-        _, issuer = await records.resolve_issuer(view, issuer_id)
-        known.append(x509.load_der_x509_certificate(issuer.certificate).subject)
-    return legacy if legacy_name in known and name not in known else subject
+def _signature_bits(ctx: HandlerContext, key_type: str) -> int:
+    check_signature_bits(ctx.data["signature_bits"])
+    return effective_signature_bits(ctx, ctx.data["signature_bits"], key_type)
 
 
 def _names(data: Mapping[str, Any]) -> SubjectAltNames:
-    return names.parse_requested_sans(data)
+    """Return a CA's alternative names. As in Vault, a common name that looks like a host name is one of them."""
+    cn = data["common_name"]
+    is_name = not data["exclude_cn_from_sans"] and (
+        (names.is_host(cn) and "_" not in cn) or (cn.isascii() and cn.count("@") == 1)
+    )
+    return names.with_common_name(names.parse_requested_sans(data), cn if is_name else "")
 
 
 def _path_length(data: Mapping[str, Any], above: x509.Certificate | None = None) -> int:

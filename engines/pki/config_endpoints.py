@@ -32,12 +32,11 @@ class _SpelledDuration(Duration):
 
     def read(self, value: Any, name: str) -> Any:
         seconds = super().read(value, name)
-        has_unit = isinstance(value, str) and len(value) <= 32 and value.endswith(("h", "m", "s"))
-        return seconds, value if has_unit and "d" not in value else _format_duration(seconds)
+        return seconds, value if isinstance(value, str) and len(value) <= 32 else _format_duration(seconds)
 
 
 URL_FIELDS: Mapping[str, Field] = {
-    **{name: Texts(f"The URLs of the {name.replace('_', ' ')}.", default=None) for name in URLS},
+    **{name: Texts(f"The URLs of the {name.replace('_', ' ')}.", default=None, distinct=False) for name in URLS},
     "enable_templating": Boolean("Expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs."),
 }
 CRL: Mapping[str, Field] = {
@@ -112,8 +111,11 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     for name, attribute in _CRL_ATTRIBUTES.items():
         if ctx.data[name] is not None and isinstance(CRL[name], _SpelledDuration):
             changes[attribute], spellings[name] = ctx.data[name]
-        elif ctx.data[name] is not None:
+        elif ctx.data[name] is not None and (name != "max_crl_entries" or ctx.data[name]):  # Vault ignores 0
             changes[attribute] = ctx.data[name]
+    if spellings.get("expiry") == "":
+        changes["expiry_s"] = CrlSettings().expiry_s
+        del spellings["expiry"]
     changed: CrlSettings = msgspec.structs.replace(
         settings.crl, **changes, spellings=tuple(spellings.items()), since=int(ctx.now.timestamp())
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -17,28 +18,30 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.contract import Handler
-from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
+from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import ca_generation as authorities
 from holdfast.engines.pki import config_endpoints as settings
-from holdfast.engines.pki import crl_signing, encoding, issuers, ocsp, role, snapshot_import
+from holdfast.engines.pki import crl_signing, encoding, issuers, ocsp, records, role, snapshot_import
 from holdfast.engines.pki import fetch as reading
 from holdfast.engines.pki import issue_sign as issuing
 from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki import tidy as tidying
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme import paths as acme
+from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issue_sign import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER
-from holdfast.engines.pki.name_validation import check_patterns
+from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
 from holdfast.engines.pki.usage import report_usage
 from holdfast.proto.errors import InvalidArgument
 
@@ -147,7 +150,7 @@ class PkiEngine:
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles with a pattern or template that can never match."""
         async for name, stored in stored_records(view, "roles", role.Role):
-            for finding in revalidate(f"roles/{name}", check_patterns, stored):
+            for finding in risk_findings(f"roles/{name}", unmatchable(check_patterns, stored)):
                 yield finding
 
     def name_folders(self, pattern: str) -> Sequence[str]:
@@ -216,11 +219,22 @@ async def _save_role(
     ctx: HandlerContext, view: StorageView, data: Mapping[str, Any], current: role.Role | None
 ) -> Response:
     new_role = role.role_from_request(data, current, await view.feature_level())
-    check_patterns(new_role)
+    if ctx.like_vault:
+        new_role = role.with_vault_defaults(new_role, data, await _issuer_key_type(view, new_role.issuer_ref))
+    check_other_sans(new_role)
+    warnings = insecure.accept(unmatchable(check_patterns, new_role))
     ROLES.save(ctx, view, new_role)
     warning = "generate_lease was set to false, because a certificate that is not stored cannot have a lease"
     overridden = data["generate_lease"] and not new_role.generate_lease
-    return Response(data=role.role_to_response(new_role), warnings=(warning,) if overridden else ())
+    return Response(data=role.role_to_response(new_role), warnings=(*warnings, warning) if overridden else warnings)
+
+
+async def _issuer_key_type(view: StorageView, reference: str) -> str:
+    """Return the key type of an issuer, or "" if it does not exist."""
+    try:
+        return parse_ca((await records.resolve_issuer(view, reference))[1].certificate).key_type
+    except InvalidArgument:
+        return ""
 
 
 _PUBLIC = (
@@ -250,8 +264,8 @@ _PUBLIC = (
     _public("issuer/{issuer}/crl/pem", reading.crl_pem, "An issuer's CRL, in PEM."),
     _public(
         "issuer/{issuer}/crl/delta",
-        reading.delta_der,
-        "The issuer's delta CRL, in DER: revocations since the last complete CRL.",
+        reading.delta_json_or_der,
+        "The issuer's delta CRL: revocations since the last complete CRL. In DER, or in JSON in Vault mode.",
     ),
     _public("issuer/{issuer}/crl/delta/der", reading.delta_der, "An issuer's delta CRL, in DER."),
     _public("issuer/{issuer}/crl/delta/pem", reading.delta_pem, "An issuer's delta CRL, in PEM."),

@@ -70,6 +70,13 @@ async def delta_der(ctx: HandlerContext, view: StorageView) -> Response:
     return _raw(CRL_DER, await _load_crl(ctx, view, delta=True))
 
 
+async def delta_json_or_der(ctx: HandlerContext, view: StorageView) -> Response:
+    """Return an issuer's delta CRL in JSON as Vault does, or else in DER as the first releases did."""
+    if not ctx.like_vault:
+        return await delta_der(ctx, view)
+    return Response(data={"crl": f"{forms.pem(await _load_crl(ctx, view, delta=True), _CRL)}\n"})
+
+
 async def delta_pem(ctx: HandlerContext, view: StorageView) -> Response:
     return _raw(CRL_PEM, f"{forms.pem(await _load_crl(ctx, view, delta=True), _CRL)}\n".encode())
 
@@ -183,6 +190,7 @@ async def _issuer(ctx: HandlerContext, view: StorageView) -> Issuer:
 
 
 async def _load_crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) -> bytes:
+    await issuers.issuer_from_path(ctx, view)
     try:
         return await revoking.crl(ctx, view, delta=delta)
     except InvalidArgument as error:

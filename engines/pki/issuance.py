@@ -14,12 +14,15 @@ from holdfast.core.plugin.context import run_without_thread
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, name_constraints, records
 from holdfast.engines.pki.ca_certificates import parse_ca
-from holdfast.engines.pki.records import Certificate, Issuer, Urls
+from holdfast.engines.pki.records import Certificate, Issuer, Settings, Urls
 from holdfast.engines.pki.role import Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages
 from holdfast.proto.errors import InvalidArgument
 
 URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
+
+_BACKDATE_S = 30
+"""What Vault applies if a role's not_before_duration is 0."""
 
 FORMAT: Mapping[str, Field] = {
     "format": Text("The encoding of the returned certificates.", choices=("pem", "der", "pem_bundle"), default="pem"),
@@ -58,7 +61,7 @@ async def sign_and_store(
     plan = msgspec.structs.replace(
         plan,
         serial=records.new_serial(ctx),
-        not_before=int(ctx.now.timestamp()) - role.not_before_duration,
+        not_before=int(ctx.now.timestamp()) - (role.not_before_duration or (_BACKDATE_S if ctx.vault_mode else 0)),
         not_after=not_after,
         key_usage=usages(role.key_usage),
         purposes=tuple(dict.fromkeys((*purposes((*chosen, *role.ext_key_usage)), *role.ext_key_usage_oids))),
@@ -69,7 +72,7 @@ async def sign_and_store(
     authority = SigningCa(
         certificate=issuer.certificate,
         private=await records.load_private_key(view, issuer),
-        signature_bits=role.signature_bits,
+        signature_bits=effective_signature_bits(ctx, role.signature_bits, parse_ca(issuer.certificate).key_type),
         pss=role.use_pss,
     )
     ca = parse_ca(issuer.certificate)
@@ -91,6 +94,11 @@ async def sign_and_store(
         )
     body = format_certificate(ctx.data, certificate, issuer, private)
     return Response(data=body, warnings=tuple(warnings), lease=lease)
+
+
+def effective_signature_bits(ctx: HandlerContext, bits: int, key_type: str) -> int:
+    """Return the size of the hash for a signer's key type. Vault always matches the curve of an EC key."""
+    return 0 if key_type == "ec" and ctx.like_vault else bits
 
 
 def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str]) -> int:
@@ -148,7 +156,11 @@ def read_time(text: str) -> int:
 async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
     """Return the AIA, CRL and OCSP URLs for an issuer's certificates, with templates expanded."""
     settings = await records.load_settings(view)
-    urls = settings.urls if issuer.urls is None else issuer.urls
+    return expand_urls(settings, settings.urls if issuer.urls is None else issuer.urls, issuer_id)
+
+
+def expand_urls(settings: Settings, urls: Urls, issuer_id: str) -> Urls:
+    """Expand the templates in URLs. Raise InvalidArgument if a template's value is empty."""
     if not urls.templating:
         return urls
     variables = {
@@ -156,6 +168,8 @@ async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
         "{{cluster_path}}": settings.path,
         "{{cluster_aia_path}}": settings.aia_path,
     }
+    if not issuer_id and any("{{issuer_id}}" in url for url in _all_urls(urls)):
+        raise InvalidArgument("the URL templates use the id of an issuer that does not exist yet")
     for variable, parameter in (("{{cluster_path}}", "path"), ("{{cluster_aia_path}}", "aia_path")):
         if not variables[variable] and any(variable in url for url in _all_urls(urls)):
             raise InvalidArgument(

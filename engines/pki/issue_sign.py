@@ -17,14 +17,14 @@ from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki.issuance import FORMAT, VALIDITY_FIELDS, sign_and_store
 from holdfast.engines.pki.role import (
     ANY_KEY,
-    JSON_OR_CSR,
+    JSON_ONLY,
     ROLE_FIELDS,
     VERBATIM,
     Role,
     check_signature_bits,
     role_to_response,
 )
-from holdfast.engines.pki.x509_builder import CertificateTemplate, copy_extensions, csr_key_usage
+from holdfast.engines.pki.x509_builder import CertificateTemplate, copy_extensions, csr_key_usage, usages
 from holdfast.proto.errors import InvalidArgument
 
 ISSUE: Mapping[str, Field] = {
@@ -118,10 +118,12 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     requested_sans, cn = names.parse_requested_sans(data), data["common_name"]
     if role.use_csr_common_name:
         cn = names.csr_common_name(request) or cn
-    if role.serial_number_source == JSON_OR_CSR and not data["serial_number"]:
+    if role.serial_number_source != JSON_ONLY and not data["serial_number"]:
         data = {**data, "serial_number": names.csr_serial_number(request)}
     if role.use_csr_sans:
-        requested_sans = names.csr_sans(request)
+        in_csr = names.csr_sans(request)
+        others = dict.fromkeys((*(requested_sans.others if ctx.like_vault else ()), *in_csr.others))
+        requested_sans = msgspec.structs.replace(in_csr, others=tuple(others))
     cn = names.common_name(role, cn, ctx.caller)
     sans = names.names(role, requested_sans, cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"])
     plan = CertificateTemplate(public=keys.public_der(public), subject=names.subject(role, data, cn), names=sans)
@@ -140,7 +142,10 @@ async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
     keys.check_public(public, "csr")
     overrides["key_usage"] = csr_key_usage(request) or ctx.data["key_usage"]
     plan = CertificateTemplate(
-        public=keys.public_der(public), request=forms.csr_der(request), extensions=copy_extensions(request)
+        public=keys.public_der(public),
+        request=forms.csr_der(request),
+        reencode_request=ctx.like_vault,
+        extensions=copy_extensions(request, usages(csr_key_usage(request))),
     )
     return await sign_and_store(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), plan)
 

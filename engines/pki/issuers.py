@@ -28,7 +28,7 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance import URLS
 from holdfast.engines.pki.records import ALWAYS_ERR, ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
 from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 
 NAME = Text(
     "A name that can be used instead of the id.",
@@ -68,10 +68,22 @@ UPDATE_FIELDS: Mapping[str, Field] = {
         default=None,
     ),
     **{
-        name: Texts(f"The issuer's own URLs of the {name.replace('_', ' ')}, overriding config/urls.", default=None)
+        name: Texts(
+            f"The issuer's own URLs of the {name.replace('_', ' ')}, overriding config/urls.",
+            default=None,
+            distinct=False,
+        )
         for name in URLS
     },
     "enable_aia_url_templating": Boolean("Expand templates such as {{issuer_id}} in the issuer's URLs."),
+}
+_DEFAULT_SETTINGS: Mapping[str, Any] = {
+    "issuer_name": "",
+    "leaf_not_after_behavior": "err",
+    "revocation_signature_algorithm": "",
+    "usage": USAGES,
+    "enable_aia_url_templating": False,
+    **dict.fromkeys(("manual_chain", *URLS), ()),
 }
 
 
@@ -178,7 +190,12 @@ async def issuer_from_path(ctx: HandlerContext, view: StorageView) -> tuple[str,
     try:
         return await records.resolve_issuer(view, ctx.fields.get("issuer", "default"))
     except InvalidArgument as error:
-        raise NotFound(error.message) from None
+        raise _not_found(ctx, "issuer", error.message) from None
+
+
+def _not_found(ctx: HandlerContext, field: str, message: str) -> HoldfastError:
+    """Return the error for a missing issuer or key. Terraform recreates it only after Vault's message and status."""
+    return InvalidArgument(message, field=field) if ctx.like_vault and field in ctx.fields else NotFound(message)
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -187,9 +204,11 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
-    """Update only the issuer settings that the request contains."""
+    """Update the issuer settings that the request contains. As in Vault, an update in Vault mode resets the others."""
     issuer_id, issuer = await issuer_from_path(ctx, view)
     data, index = ctx.data, await records.load_index(view)
+    if ctx.like_vault and ctx.operation is not Operation.PATCH:
+        data = {**data, **{name: value for name, value in _DEFAULT_SETTINGS.items() if data[name] is None}}
     effect = effects.PATCH_ISSUER if ctx.operation is Operation.PATCH else effects.UPDATE_ISSUER
     await effects.authorize_issuer(ctx, effect, index, issuer_id)
     if data["issuer_name"] is not None and data["issuer_name"] != index.issuers[issuer_id].name:
@@ -276,7 +295,7 @@ async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:
 async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a key's metadata, never the private key."""
     index = await records.load_index(view)
-    return await _key_response(view, records.resolve(index.keys, ctx.fields["key"], index.key))
+    return await _key_response(ctx, view, records.resolve(index.keys, ctx.fields["key"], index.key))
 
 
 async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
@@ -287,13 +306,13 @@ async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
         check_name(ctx.data["key_name"], index.keys, "key_name")
         entry = msgspec.structs.replace(index.keys[key_id], name=ctx.data["key_name"])
         _update_index(view, index, keys={**index.keys, key_id: entry})
-    return await _key_response(view, key_id)
+    return await _key_response(ctx, view, key_id)
 
 
-async def _key_response(view: StorageView, key_id: str) -> Response:
+async def _key_response(ctx: HandlerContext, view: StorageView, key_id: str) -> Response:
     key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
     if key is None:
-        raise NotFound("the mount has no such key")
+        raise _not_found(ctx, "key", "unable to find PKI key for reference: list the mount's keys at keys/")
     public = keys.load_public(keys.public_of(key.private))
     subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
     name = (await records.load_index(view)).keys[key_id].name

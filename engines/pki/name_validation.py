@@ -65,12 +65,8 @@ def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, re
 
     Raise InvalidArgument if the role does not allow one of them.
     """
-    dns, emails = [*requested.dns], [*requested.emails]
-    if cn and repeat_cn:
-        if "@" in cn:
-            emails.insert(0, cn)
-        elif is_host(cn):
-            dns.insert(0, cn)
+    sans = with_common_name(requested, cn if repeat_cn else "")
+    dns, emails = sans.dns, sans.emails
     # This includes the common name: even if cn_validations is disabled, it must be allowed to become a SAN.
     if not all(_allowed(role, name, caller) for name in (*dns, *emails)):
         raise InvalidArgument("a subject alternate name is not allowed by this role", field="alt_names")
@@ -88,12 +84,15 @@ def names(role: Role, requested: SubjectAltNames, cn: str, caller: Caller, *, re
         [f"{kind};utf8:{text}" for kind, text in requested.others],
         map(_normalize_other_san, role.allowed_other_sans),
     )
-    return SubjectAltNames(
-        dns=tuple(dict.fromkeys(to_idna(name) for name in dns)),
-        emails=tuple(dict.fromkeys(to_idna(name) for name in emails)),
-        ips=requested.ips,
-        uris=requested.uris,
-        others=requested.others,
+    return sans
+
+
+def with_common_name(requested: SubjectAltNames, cn: str) -> SubjectAltNames:
+    """Add a common name that is a host name or an email address to the SANs, and sort them as Vault does."""
+    return msgspec.structs.replace(
+        requested,
+        dns=tuple(sorted(set(map(_to_idna_with_case, (*requested.dns, *([cn] if is_host(cn) else ())))))),
+        emails=tuple(sorted(set(map(to_idna, (*requested.emails, *([cn] if "@" in cn else ())))))),
     )
 
 
@@ -122,7 +121,7 @@ def parse_requested_sans(data: Mapping[str, Any]) -> SubjectAltNames:
     if not all(others):
         raise InvalidArgument("other_sans must be OID;UTF8:TEXT", field="other_sans")
     try:
-        ips = tuple(str(ipaddress.ip_address(san)) for san in data["ip_sans"])
+        ips = tuple(str(_unmapped(ipaddress.ip_address(san))) for san in data["ip_sans"])
     except ValueError:
         raise InvalidArgument("ip_sans contains an invalid IP address", field="ip_sans") from None
     return SubjectAltNames(
@@ -134,13 +133,23 @@ def parse_requested_sans(data: Mapping[str, Any]) -> SubjectAltNames:
     )
 
 
+def _unmapped(address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> object:
+    """Return the IPv4 address of an address such as ::ffff:10.0.0.1, or else the address itself."""
+    return getattr(address, "ipv4_mapped", None) or address
+
+
+def check_other_sans(role: Role) -> None:
+    """Raise InvalidArgument if an entry of allowed_other_sans is malformed."""
+    if not all(pattern == "*" or _OTHER.fullmatch(pattern) for pattern in role.allowed_other_sans):
+        raise InvalidArgument("each entry of allowed_other_sans must be * or OID;UTF8:TEXT", field="allowed_other_sans")
+
+
 def check_patterns(role: Role) -> None:
     """Raise InvalidArgument if the role contains a pattern or template that can never match."""
     for field in ("allowed_uri_sans", "allowed_other_sans", "allowed_serial_numbers", "allowed_user_ids"):
         for pattern in getattr(role, field):
             check_template(field, pattern, enabled=getattr(role, f"{field}_template", None))
-    if not all(pattern == "*" or _OTHER.fullmatch(pattern) for pattern in role.allowed_other_sans):
-        raise InvalidArgument("each entry of allowed_other_sans must be * or OID;UTF8:TEXT", field="allowed_other_sans")
+    check_other_sans(role)
     if role.allow_any_name:  # allowed_domains is not consulted
         return
     samples = [
@@ -234,6 +243,15 @@ def to_idna(name: str) -> str:
         return f"{user}{at}{wild}{idna.encode(host.removeprefix(wild), uts46=True).decode()}"
     except idna.IDNAError:
         return name
+
+
+def _to_idna_with_case(name: str) -> str:
+    """Return the IDNA encoding of a host name, with its ASCII letters in their original case, as in Vault."""
+    if name.isascii():
+        return name
+    labels = (label if label.isascii() else f"xn--{label.encode('punycode').decode()}" for label in name.split("."))
+    cased, standard = ".".join(labels), to_idna(name)
+    return cased if cased.lower() == standard else standard
 
 
 def csr_common_name(request: x509.CertificateSigningRequest) -> str:

@@ -14,16 +14,18 @@ tidy                   the latest tidy operation (`TidyOperation`)
 from __future__ import annotations
 
 import hashlib
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
+from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
 from holdfast.core.plugin.records import save as save
+from holdfast.core.plugin.times import go_duration
 from holdfast.proto.errors import InvalidArgument
 
 USAGES = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")
@@ -77,16 +79,61 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     since: int = 0
 
 
+class _GoDuration(Duration):
+    """A duration, parsed to Go's spelling, such as "1m30s"."""
+
+    def read(self, value: Any, name: str) -> Any:
+        seconds = super().read(value, name)
+        if seconds >= 1 or not seconds:
+            whole, fraction = divmod(round(seconds * 1000), 1000)
+            return go_duration(whole).removesuffix("s") + f".{fraction:03}".rstrip("0").rstrip(".") + "s"
+        return f"{seconds * 1000:g}ms"
+
+
+_ISSUERS_RETAINED = no_effect("expired issuers are retained until they are deleted")
+_NO_SUCH_DATA = no_effect("no such data is stored")
+_PACED = no_effect("tidy paces itself")
+_NOT_COUNTED = no_effect("stored certificates are not counted")
+
+
 class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
     """The auto-tidy configuration."""
 
-    enabled: bool = False
-    interval_s: int = 12 * 3600
-    certificates: bool = False
-    revoked: bool = False
-    safety_s: int = 72 * 3600
-    accounts: bool = False
-    account_safety_s: int = 30 * 86_400
+    enabled: Annotated[bool, Boolean("Enable automatic tidying.")] = False
+    interval_s: Annotated[
+        int, Duration("The interval between automatic tidy operations."), Stored(parameter="interval_duration")
+    ] = 12 * 3600
+    certificates: Annotated[
+        bool, Boolean("Remove expired certificates from storage."), Stored(parameter="tidy_cert_store")
+    ] = False
+    revoked: Annotated[
+        bool, Boolean("Remove expired certificates from the CRLs."), Stored(parameter="tidy_revoked_certs")
+    ] = False
+    safety_s: Annotated[
+        int, Duration("How long after its expiry a certificate is removed."), Stored(parameter="safety_buffer")
+    ] = 72 * 3600
+    accounts: Annotated[
+        bool, Boolean("Remove ACME accounts whose certificates have all expired."), Stored(parameter="tidy_acme")
+    ] = False
+    account_safety_s: Annotated[
+        int,
+        Duration("How long after the expiry of its certificates an ACME account is removed."),
+        Stored(parameter="acme_account_safety_buffer"),
+    ] = 30 * 86_400
+    tidy_expired_issuers: Annotated[bool, Boolean(_ISSUERS_RETAINED)] = False
+    issuer_safety_buffer: Annotated[int, Duration(_ISSUERS_RETAINED)] = 365 * 86_400
+    tidy_cert_metadata: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
+    tidy_cmpv2_nonce_store: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
+    tidy_cross_cluster_revoked_certs: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
+    tidy_move_legacy_ca_bundle: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
+    tidy_revocation_queue: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
+    tidy_revoked_cert_issuer_associations: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
+    revocation_queue_safety_buffer: Annotated[int, Duration(_NO_SUCH_DATA)] = 48 * 3600
+    pause_duration: Annotated[str, _GoDuration(_PACED, exact=True)] = "0s"
+    min_startup_backoff_duration: Annotated[int, Duration(_PACED)] = 300
+    max_startup_backoff_duration: Annotated[int, Duration(_PACED)] = 900
+    maintain_stored_certificate_counts: Annotated[bool, Boolean(_NOT_COUNTED)] = False
+    publish_stored_certificate_count_metrics: Annotated[bool, Boolean(_NOT_COUNTED)] = False
 
 
 class Settings(Record, frozen=True, kw_only=True):
@@ -218,7 +265,7 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
             "no default issuer currently configured: generate a CA at root/generate/internal, or import a CA at"
             " config/ca"
             if reference == "default"
-            else "the mount has no such issuer",
+            else "unable to find PKI issuer for reference: the mount has no such issuer",
             field="issuer_ref",
         )
     issuer = await find_cached(view, f"issuers/{issuer_id}", Issuer)

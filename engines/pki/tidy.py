@@ -11,7 +11,8 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Response, StorageView
+from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
+from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import walk
@@ -23,50 +24,21 @@ from holdfast.engines.pki.revocation import RevocationPage, Revocations
 PAGE = 200
 """The number of certificates that one step examines."""
 
-TIDY_FIELDS: Mapping[str, Field] = {
-    "tidy_cert_store": Boolean("Remove expired certificates from storage.", default=False),
-    "tidy_revoked_certs": Boolean("Remove expired certificates from the CRLs.", default=False),
-    "safety_buffer": Duration("How long after its expiry a certificate is removed.", default=AutoTidy().safety_s),
-    "tidy_acme": Boolean("Remove ACME accounts whose certificates have all expired.", default=False),
-    "acme_account_safety_buffer": Duration(
-        "How long after the expiry of its certificates an ACME account is removed.", default=AutoTidy().account_safety_s
-    ),
-}
+_ONLY_AUTOMATIC = (
+    *("enabled", "interval_duration", "min_startup_backoff_duration", "max_startup_backoff_duration"),
+    *("maintain_stored_certificate_counts", "publish_stored_certificate_count_metrics"),
+)
 AUTO_TIDY_FIELDS: Mapping[str, Field] = {
-    "enabled": Boolean("Enable automatic tidying.", default=None),
-    "interval_duration": Duration("The interval between automatic tidy operations."),
-    **{name: type(one)(one.help, default=None) for name, one in TIDY_FIELDS.items()},
+    **parameters(AutoTidy),
+    "tidy_revocation_list": Boolean("Has no effect here: set tidy_revoked_certs."),
 }
-_AUTO_TIDY_ATTRIBUTES = {
-    "enabled": "enabled",
-    "interval_duration": "interval_s",
-    "tidy_cert_store": "certificates",
-    "tidy_revoked_certs": "revoked",
-    "safety_buffer": "safety_s",
-    "tidy_acme": "accounts",
-    "acme_account_safety_buffer": "account_safety_s",
+TIDY_FIELDS: Mapping[str, Field] = {
+    **{name: field for name, field in parameters(AutoTidy, replaces=True).items() if name not in _ONLY_AUTOMATIC},
+    "tidy_revocation_list": Boolean("The former name of tidy_revoked_certs.", deprecated="tidy_revoked_certs"),
 }
 _ACCEPTED = 202
 
-# Vault's clients read the following fields. They describe work that Holdfast does not do, and have Vault's defaults.
-_UNUSED_SETTINGS: Mapping[str, Any] = {
-    "issuer_safety_buffer": 365 * 86_400,
-    "pause_duration": "0s",
-    "revocation_queue_safety_buffer": 48 * 3600,
-    "tidy_cert_metadata": False,
-    "tidy_cmpv2_nonce_store": False,
-    "tidy_cross_cluster_revoked_certs": False,
-    "tidy_expired_issuers": False,
-    "tidy_move_legacy_ca_bundle": False,
-    "tidy_revocation_queue": False,
-    "tidy_revoked_cert_issuer_associations": False,
-}
-_UNUSED_AUTO_TIDY_SETTINGS: Mapping[str, Any] = {
-    "maintain_stored_certificate_counts": False,
-    "max_startup_backoff_duration": 900,
-    "min_startup_backoff_duration": 300,
-    "publish_stored_certificate_count_metrics": False,
-}
+# Vault's clients read the following fields. They describe work that Holdfast does not do.
 _UNUSED_STATUS: Mapping[str, Any] = {
     "acme_account_revoked_count": 0,
     "acme_orders_deleted_count": 0,
@@ -102,6 +74,9 @@ class TidyOperation(Record, frozen=True, kw_only=True):
     accounts: bool = False
     account_safety_s: int = 0
     accounts_removed: int = 0
+    accounts_examined: int = 0
+    requested: AutoTidy = AutoTidy()
+    """The parameters, for those that are only reported."""
 
 
 async def begin(ctx: HandlerContext, view: StorageView) -> Response:
@@ -109,7 +84,8 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
     data, latest = ctx.data, await records.find(view, "tidy", TidyOperation)
     if latest is not None and not latest.finished:
         return Response(warnings=("a tidy operation is already running: see tidy-status",), status=_ACCEPTED)
-    started = _new_operation(AutoTidy(**{_AUTO_TIDY_ATTRIBUTES[name]: data[name] for name in TIDY_FIELDS}), ctx.now)
+    revoked = data["tidy_revoked_certs"] or data["tidy_revocation_list"]
+    started = _new_operation(updated(AutoTidy, {**data, "tidy_revoked_certs": bool(revoked)}), ctx.now)
     if not started.left:
         return Response(
             warnings=("nothing to do: set tidy_cert_store, tidy_revoked_certs or tidy_acme to true",), status=_ACCEPTED
@@ -131,13 +107,20 @@ async def status(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the progress of the latest tidy operation."""
     latest = await records.find(view, "tidy", TidyOperation)
     if latest is None:
-        fields = _operation_to_response(_new_operation(AutoTidy(), ctx.now))
-        return Response(data=dict.fromkeys(fields) | {"state": "Inactive"})
-    return Response(data=_operation_to_response(latest))
+        data = dict.fromkeys(_operation_to_response(_new_operation(AutoTidy(), ctx.now))) | {"state": "Inactive"}
+    else:
+        data = _operation_to_response(latest)
+    if ctx.like_vault:
+        if latest is None:
+            del data["revocation_queue_safety_buffer"]
+        # Until an operation has finished, Vault has the time at which it loaded the mount.
+        data["last_auto_tidy_finished"] = data["last_auto_tidy_finished"] or rfc3339(ctx.now)
+    return Response(data=data | {"internal_backend_uuid": ctx.mount_uuid})
 
 
 def _operation_to_response(operation: TidyOperation) -> dict[str, Any]:
     return {
+        **{name: value for name, value in response(operation.requested).items() if name not in _ONLY_AUTOMATIC},
         "state": "Running" if not operation.finished else "Cancelled" if operation.left else "Finished",
         "tidy_cert_store": operation.certificates,
         "tidy_revoked_certs": operation.revoked,
@@ -150,25 +133,20 @@ def _operation_to_response(operation: TidyOperation) -> dict[str, Any]:
         "tidy_acme": operation.accounts,
         "acme_account_safety_buffer": operation.account_safety_s,
         "acme_account_deleted_count": operation.accounts_removed,
-        **_UNUSED_SETTINGS,
+        "total_acme_account_count": operation.accounts_examined,
         **_UNUSED_STATUS,
     }
 
 
 async def read_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """Return the auto-tidy configuration."""
-    config = (await records.load_settings(view)).tidy
-    values = {name: getattr(config, attribute) for name, attribute in _AUTO_TIDY_ATTRIBUTES.items()}
-    return Response(data={**values, **_UNUSED_SETTINGS, **_UNUSED_AUTO_TIDY_SETTINGS})
+    return Response(data=response((await records.load_settings(view)).tidy))
 
 
 async def write_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the auto-tidy configuration."""
     settings = await records.load_settings(view)
-    changes = {
-        attribute: ctx.data[name] for name, attribute in _AUTO_TIDY_ATTRIBUTES.items() if ctx.data[name] is not None
-    }
-    changed = msgspec.structs.replace(settings, tidy=msgspec.structs.replace(settings.tidy, **changes))
+    changed = msgspec.structs.replace(settings, tidy=updated(settings.tidy, ctx.data))
     records.save(view, "settings", changed)
     return await read_auto_tidy(ctx, view)
 
@@ -221,8 +199,13 @@ async def _revocations(tidying: TidyOperation, before: int, view: StorageView) -
 
 
 async def _accounts(tidying: TidyOperation, _before: int, view: StorageView) -> TidyOperation:
-    after, removed = await accounts.tidy(view, tidying.after, tidying.started, tidying.account_safety_s)
-    return msgspec.structs.replace(tidying, after=after, accounts_removed=tidying.accounts_removed + removed)
+    after, examined, removed = await accounts.tidy(view, tidying.after, tidying.started, tidying.account_safety_s)
+    return msgspec.structs.replace(
+        tidying,
+        after=after,
+        accounts_removed=tidying.accounts_removed + removed,
+        accounts_examined=tidying.accounts_examined + examined,
+    )
 
 
 _STAGES = {"certificates": _certificates, "revocations": _revocations, "accounts": _accounts}
@@ -238,6 +221,7 @@ def _new_operation(what: AutoTidy, now: datetime) -> TidyOperation:
         started=int(now.timestamp()),
         accounts=what.accounts,
         account_safety_s=what.account_safety_s,
+        requested=what,
     )
 
 

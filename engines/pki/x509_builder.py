@@ -1,8 +1,12 @@
-"""Building and signing of certificates, CSRs and CRLs. These functions use no storage and can run in a thread."""
+"""Building and signing of certificates, CSRs and CRLs. These functions use no storage and can run in a thread.
+
+String types and the order of extensions are Vault's, because Go's verifier compares names byte for byte.
+"""
 
 from __future__ import annotations
 
 import ipaddress
+import re
 import warnings
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
@@ -14,6 +18,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import NameOID
 
 from holdfast.engines.pki import certificate_policies as policies
@@ -58,6 +63,9 @@ SUBJECT_ORDERS = {
 }
 """The order of a subject's attributes: Vault's, and that of Holdfast 0.2 and earlier. The order is part of the DN."""
 
+_PRINTABLE = re.compile(r"[A-Za-z0-9 '()+,./:=?-]*")
+"""ASN.1's PrintableString."""
+
 _DIGESTS: dict[int, type[Digest]] = {256: hashes.SHA256, 384: hashes.SHA384, 512: hashes.SHA512}
 SIGNATURE_BITS = (0, *_DIGESTS)
 
@@ -80,6 +88,7 @@ _USAGES = {
     "encipheronly": "encipher_only",
     "decipheronly": "decipher_only",
 }
+CA_USAGES = ("key_cert_sign", "crl_sign")
 _EXT_KEY_USAGE_OIDS = {
     "any": "2.5.29.37.0",
     "serverauth": "1.3.6.1.5.5.7.3.1",
@@ -102,19 +111,16 @@ _ISSUER_EXTENSIONS = {
 }
 """The extensions that describe a certificate's issuer."""
 
-_NOT_COPIED = {
-    *_ISSUER_EXTENSIONS,
-    x509.BasicConstraints.oid,
-    x509.KeyUsage.oid,
-    x509.SubjectKeyIdentifier.oid,
-    x509.NameConstraints.oid,
-}
+_NOT_COPIED = {*_ISSUER_EXTENSIONS, x509.BasicConstraints.oid, x509.SubjectKeyIdentifier.oid}
+
+KEEP_SUBJECT = x509.oid.AttributeOID.UNSTRUCTURED_NAME, b"existing CA: keep the encoding of the subject"
+"""A CSR attribute for a CA whose subject is not encoded as Vault encodes it. Other signers ignore the attribute."""
 
 
 class Subject(msgspec.Struct, frozen=True, kw_only=True):
     """The attributes of a certificate's subject.
 
-    order: a key of SUBJECT_ORDERS.
+    order: a key of SUBJECT_ORDERS. The legacy order also has the legacy string type, UTF8String.
     check_lengths: enforce RFC 5280's lengths of the common name (up to 64) and the country (2). Vault does not.
     """
 
@@ -132,6 +138,8 @@ class Subject(msgspec.Struct, frozen=True, kw_only=True):
     user_ids: tuple[str, ...] = ()
     domain_components: tuple[str, ...] = ()
     email: tuple[str, ...] = ()
+    source: bytes = b""
+    """A DER certificate. If set, its subject replaces these attributes byte for byte."""
 
 
 class SubjectAltNames(msgspec.Struct, frozen=True, kw_only=True):
@@ -184,6 +192,11 @@ class CertificateTemplate(msgspec.Struct, frozen=True, kw_only=True):
     purposes: tuple[str, ...] = ()
     policies: tuple[str, ...] = ()
     urls: Urls = Urls()
+    reencode_request: bool = False
+    """Whether the subject of `request` gets Vault's string types, with one attribute in each component."""
+    key_id: bytes = b""
+    """The subject key identifier, if it is not the hash of the key."""
+    name_constraints: EncodedExtension | None = None
 
 
 class CrlEntry(NamedTuple):
@@ -217,7 +230,7 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
     public = keys.load_public(plan.public)
     signer = parse_ca(authority.certificate) if authority.certificate else None
     try:
-        subject = _csr_subject(plan.request) if plan.request else name_of(plan.subject)
+        subject = subject_of(plan)
         builder = (
             x509.CertificateBuilder()
             .subject_name(subject)
@@ -232,6 +245,8 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
             if extension.oid.dotted_string not in replaced:
                 builder = builder.add_extension(extension, critical)
         builder = _add_extensions(builder, plan.extensions)
+        if places := plan.urls.delta_crl_distribution_points:
+            builder = builder.add_extension(x509.FreshestCRL(_distribution_points(places)), critical=False)
         key = key or keys.load_signing_key(authority.private)
         certificate = builder.sign(
             key,
@@ -292,9 +307,10 @@ def sign_crl(template: CrlTemplate, issuer: bytes, private: bytes, algorithm: st
             .add_extension(signer.authority_id, critical=False)
             .add_extension(x509.CRLNumber(template.number), critical=False)
         )
+        builder = _add_extensions(builder, template.extensions)
         if template.base_number >= 0:
             builder = builder.add_extension(x509.DeltaCRLIndicator(template.base_number), critical=True)
-        crl = _add_extensions(builder, template.extensions).sign(key, signature_hash, rsa_padding=rsa_padding)
+        crl = builder.sign(key, signature_hash, rsa_padding=rsa_padding)
     except (ValueError, OverflowError):
         raise InvalidArgument("the CRL cannot be encoded: a serial number, an OID or a time is not valid") from None
     return crl.public_bytes(Encoding.DER)
@@ -307,7 +323,13 @@ def _add_extensions(builder: Builder, extensions: Iterable[EncodedExtension]) ->
 
 
 def build_csr(
-    subject: Subject, names: SubjectAltNames, authority: SigningCa, *, constraints: bool, key: Any = None
+    subject: Subject,
+    names: SubjectAltNames,
+    authority: SigningCa,
+    *,
+    constraints: bool,
+    key: Any = None,
+    key_usage: Sequence[str] = (),
 ) -> bytes:
     """Build a CSR and return it in DER. `key`, if set, replaces the private key in `authority`.
 
@@ -315,7 +337,14 @@ def build_csr(
     """
     try:
         builder = x509.CertificateSigningRequestBuilder(name_of(subject))
-        if sans := list(_general_names(names)):
+        if subject.source:
+            builder = builder.add_attribute(*KEEP_SUBJECT)
+        sans = list(_general_names(names))
+        if sans and not names.others:
+            builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
+        if key_usage:
+            builder = builder.add_extension(_key_usage(key_usage), critical=True)
+        if names.others:
             builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
         if constraints:
             builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
@@ -343,6 +372,14 @@ def signature_options(key: object, algorithm: str) -> tuple[Digest | None, paddi
     return digest(key, bits), _padding(key, bits, pss=pss)
 
 
+def algorithm_of(certificate: bytes) -> str:
+    """Return the name in SIGNATURE_ALGORITHMS of the algorithm that signed a self-signed DER certificate."""
+    parsed = x509.load_der_x509_certificate(certificate)
+    bits = parsed.signature_hash_algorithm.digest_size * 8 if parsed.signature_hash_algorithm else 0
+    wanted = parse_ca(certificate).key_type, bits, isinstance(parsed.signature_algorithm_parameters, padding.PSS)
+    return next(name for name, algorithm in SIGNATURE_ALGORITHMS.items() if algorithm == wanted)
+
+
 def _padding(key: object, bits: int, *, pss: bool) -> padding.PSS | None:
     if not (pss and isinstance(key, rsa.RSAPrivateKey)):
         return None
@@ -352,6 +389,8 @@ def _padding(key: object, bits: int, *, pss: bool) -> padding.PSS | None:
 
 def name_of(subject: Subject) -> x509.Name:
     """Convert a subject to an X.509 name. Raise ValueError if an attribute is invalid."""
+    if subject.source:
+        return x509.load_der_x509_certificate(subject.source).subject
     parts = []
     for attribute in SUBJECT_ORDERS[subject.order]:
         value = getattr(subject, attribute)
@@ -362,10 +401,35 @@ def name_of(subject: Subject) -> x509.Name:
             continue
         values = [value] if isinstance(value, str) else dict.fromkeys(value)
         attributes = [
-            x509.NameAttribute(_ATTRIBUTES[attribute], item, _validate=subject.check_lengths) for item in values
+            x509.NameAttribute(
+                _ATTRIBUTES[attribute],
+                item,
+                _string_type(item) if subject.order == VAULT_ORDER else None,
+                _validate=subject.check_lengths,
+            )
+            for item in values
         ]
         parts += [[item] for item in attributes] if attribute == "user_ids" else [attributes]
     return x509.Name(map(x509.RelativeDistinguishedName, parts))
+
+
+def subject_of(plan: CertificateTemplate) -> x509.Name:
+    """Return the subject that a template's certificate gets. Raise ValueError if an attribute is invalid."""
+    if plan.subject.source or not plan.request:
+        return name_of(plan.subject)
+    name = x509.load_der_x509_csr(plan.request).subject
+    if not plan.reencode_request:
+        return name
+    return x509.Name(
+        x509.NameAttribute(item.oid, item.value, _string_type(item.value), _validate=False)
+        if isinstance(item.value, str)
+        else item
+        for item in name
+    )
+
+
+def _string_type(text: str) -> _ASN1Type:
+    return _ASN1Type.PrintableString if _PRINTABLE.fullmatch(text) else _ASN1Type.UTF8String
 
 
 def encode_extension(value: x509.ExtensionType, *, critical: bool) -> EncodedExtension:
@@ -373,13 +437,31 @@ def encode_extension(value: x509.ExtensionType, *, critical: bool) -> EncodedExt
     return value.oid.dotted_string, critical, value.public_bytes()
 
 
-def copy_extensions(csr: x509.CertificateSigningRequest) -> tuple[EncodedExtension, ...]:
-    """Return the CSR's extensions, except the key usage and those that the issuer controls."""
-    return tuple(
-        encode_extension(extension.value, critical=extension.critical)
+def copy_extensions(
+    csr: x509.CertificateSigningRequest, key_usage: Sequence[str] = (), constraints: EncodedExtension | None = None
+) -> tuple[EncodedExtension, ...]:
+    """Return the CSR's extensions, except those that the issuer controls.
+
+    key_usage, constraints: take the places of the CSR's key usage and name constraints, which are otherwise omitted.
+    """
+    replacements = {
+        x509.KeyUsage.oid: encode_extension(_key_usage(key_usage), critical=True) if key_usage else None,
+        x509.NameConstraints.oid: constraints,
+    }
+    copied = (
+        replacements.get(extension.oid, encode_extension(extension.value, critical=extension.critical))
         for extension in csr.extensions
         if extension.oid not in _NOT_COPIED
     )
+    return tuple(filter(None, copied))
+
+
+def with_other_names(plan: CertificateTemplate, others: tuple[tuple[str, str], ...]) -> CertificateTemplate:
+    """Add other names to the alternative names that a template has copied from a CSR."""
+    names = msgspec.structs.replace(plan.names, others=(*others, *plan.names.others))
+    added = encode_extension(x509.SubjectAlternativeName(list(_general_names(names))), critical=False)
+    kept = (extension for extension in plan.extensions if extension[0] != added[0])
+    return msgspec.structs.replace(plan, names=names, extensions=(*kept, added))
 
 
 def csr_key_usage(csr: x509.CertificateSigningRequest) -> tuple[str, ...]:
@@ -399,7 +481,8 @@ def csr_key_usage(csr: x509.CertificateSigningRequest) -> tuple[str, ...]:
 
 def purposes(names: Iterable[str]) -> tuple[str, ...]:
     """Convert extended key usage names to OIDs. Unknown names are ignored, as in Vault."""
-    return tuple(_EXT_KEY_USAGE_OIDS[name] for name in map(_normalize_usage, names) if name in _EXT_KEY_USAGE_OIDS)
+    chosen = set(map(_normalize_usage, names))
+    return tuple(oid for name, oid in _EXT_KEY_USAGE_OIDS.items() if name in chosen)
 
 
 def usages(names: Iterable[str]) -> tuple[str, ...]:
@@ -411,47 +494,60 @@ def _normalize_usage(name: str) -> str:
     return name.strip().lower().replace("_", "").removeprefix("keyusage").removeprefix("extkeyusage")
 
 
-def _csr_subject(request: bytes) -> x509.Name:
-    """Return the subject of a DER CSR."""
-    return x509.load_der_x509_csr(request).subject
+def _key_usage(names: Iterable[str]) -> x509.ExtensionType:
+    """Encode key usages. Unlike `x509.KeyUsage`, allow encipherOnly and decipherOnly without keyAgreement."""
+    bits = "".join("1" if name in names else "0" for name in _USAGES.values()).rstrip("0")
+    unused = -len(bits) % 8
+    value = (int(bits, 2) << unused).to_bytes((len(bits) + unused) // 8)
+    return x509.UnrecognizedExtension(x509.KeyUsage.oid, bytes((0x03, len(value) + 1, unused)) + value)
 
 
 def _extensions(
     plan: CertificateTemplate, public: PublicKeyTypes, signer: CaCertificate | None, *, unnamed: bool
 ) -> Iterable[tuple[x509.ExtensionType, bool]]:
-    if plan.authority:
-        usage: Sequence[str] = ("key_cert_sign", "crl_sign", *plan.key_usage)
-        length = None if plan.path_length < 0 else plan.path_length
-        yield x509.BasicConstraints(ca=True, path_length=length), True
-    else:
-        usage = plan.key_usage
-        if plan.constraints:
-            yield x509.BasicConstraints(ca=False, path_length=None), True
-    if usage:
-        chosen = {name: name in usage for name in _USAGES.values()}
-        if not chosen["key_agreement"]:  # these two usages require keyAgreement
-            chosen["encipher_only"] = chosen["decipher_only"] = False
-        yield x509.KeyUsage(**chosen), True
+    if usage := (*CA_USAGES, *plan.key_usage) if plan.authority else plan.key_usage:
+        yield _key_usage(usage), True
     if plan.purposes:
         yield x509.ExtendedKeyUsage([x509.ObjectIdentifier(item) for item in plan.purposes]), False
-    key_id = x509.SubjectKeyIdentifier.from_public_key(public)  # type: ignore[arg-type]
-    yield key_id, False
-    yield (
-        signer.authority_id if signer else x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id),
-        False,
-    )
+    if plan.authority:
+        yield x509.BasicConstraints(ca=True, path_length=None if plan.path_length < 0 else plan.path_length), True
+    elif plan.constraints:
+        yield x509.BasicConstraints(ca=False, path_length=None), True
+    key_id = plan.key_id or x509.SubjectKeyIdentifier.from_public_key(public).digest  # type: ignore[arg-type]
+    yield x509.SubjectKeyIdentifier(key_id), False
+    yield signer.authority_id if signer else x509.AuthorityKeyIdentifier(key_id, None, None), False
+    yield from _access_extension(plan.urls)
+    # Vault encodes other names and policy qualifiers itself, so they follow the extensions that Go encodes.
+    last: list[tuple[x509.ExtensionType, bool]] = []
     if sans := list(_general_names(plan.names)):
-        yield x509.SubjectAlternativeName(sans), unnamed
+        if plan.names.others:
+            last.append((x509.SubjectAlternativeName(sans), unnamed))
+        else:
+            yield x509.SubjectAlternativeName(sans), unnamed
     if plan.policies:
-        yield (
-            x509.CertificatePolicies([policies.policy_information(item) for item in plan.policies]),
-            False,
-        )
-    yield from _url_extensions(plan.urls)
+        information = [policies.policy_information(item) for item in plan.policies]
+        if any(item.startswith("{") for item in plan.policies):
+            last.append((x509.CertificatePolicies(information), False))
+        else:
+            yield x509.CertificatePolicies(information), False
+    if plan.name_constraints:
+        _, critical, value = plan.name_constraints
+        yield x509.UnrecognizedExtension(x509.NameConstraints.oid, value), critical
+    if plan.urls.crl_distribution_points:
+        yield x509.CRLDistributionPoints(_distribution_points(plan.urls.crl_distribution_points)), False
+    yield from last
 
 
 def _url_extensions(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
     """Yield the AIA, CRL distribution points and freshest CRL extensions."""
+    yield from _access_extension(urls)
+    if urls.crl_distribution_points:
+        yield x509.CRLDistributionPoints(_distribution_points(urls.crl_distribution_points)), False
+    if urls.delta_crl_distribution_points:
+        yield x509.FreshestCRL(_distribution_points(urls.delta_crl_distribution_points)), False
+
+
+def _access_extension(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
     kinds = (
         (x509.oid.AuthorityInformationAccessOID.OCSP, urls.ocsp_servers),
         (x509.oid.AuthorityInformationAccessOID.CA_ISSUERS, urls.issuing_certificates),
@@ -463,10 +559,6 @@ def _url_extensions(urls: Urls) -> Iterable[tuple[x509.ExtensionType, bool]]:
     ]
     if access:
         yield x509.AuthorityInformationAccess(access), False
-    if urls.crl_distribution_points:
-        yield x509.CRLDistributionPoints(_distribution_points(urls.crl_distribution_points)), False
-    if urls.delta_crl_distribution_points:
-        yield x509.FreshestCRL(_distribution_points(urls.delta_crl_distribution_points)), False
 
 
 def _distribution_points(places: Iterable[str]) -> list[x509.DistributionPoint]:
@@ -474,12 +566,12 @@ def _distribution_points(places: Iterable[str]) -> list[x509.DistributionPoint]:
 
 
 def _general_names(names: SubjectAltNames) -> Iterable[x509.GeneralName]:
+    for kind, text in names.others:
+        yield x509.OtherName(x509.ObjectIdentifier(kind), _utf8_string(text))
     yield from map(x509.DNSName, names.dns)
     yield from map(x509.RFC822Name, names.emails)
     yield from (x509.IPAddress(ipaddress.ip_address(address)) for address in names.ips)
     yield from map(x509.UniformResourceIdentifier, names.uris)
-    for kind, text in names.others:
-        yield x509.OtherName(x509.ObjectIdentifier(kind), _utf8_string(text))
 
 
 def _utf8_string(text: str) -> bytes:

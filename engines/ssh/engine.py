@@ -12,9 +12,11 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Integer,
@@ -27,11 +29,13 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.declared import response
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.records import find, save
@@ -44,12 +48,13 @@ from holdfast.engines.ssh.role import (
     KEY_ID,
     USER,
     Role,
-    check_patterns,
     extensions,
     options,
     principals,
     resolve_ttl,
+    risks,
     role_from_request,
+    signer_risks,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -73,7 +78,8 @@ _AUTHORITY: Mapping[str, Field] = {
     "key_bits": _KEY_BITS,
 }
 _IMPORTED_AUTHORITY: Mapping[str, Field] = {
-    "private_key": Text("The CA private key.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True)
+    "private_key": Text("The CA private key.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
+    "public_key": Text("The CA public key, as Vault returns it.", bytes_max=_PEM_BYTES_MAX),
 }
 _CERTIFICATE: Mapping[str, Field] = {
     "valid_principals": Texts("The user names or host names for which the certificate is valid."),
@@ -132,6 +138,8 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     private: bytes
     public: str
+    written: str = ""
+    """The public key as the client sent it, with its comment. Terraform replaces a CA that reads back otherwise."""
 
     def __repr__(self) -> str:
         return "<Authority>"
@@ -249,23 +257,23 @@ class SshEngine:
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles with a pattern or template that can never match."""
         async for name, role in stored_records(view, "roles", _ANY_ROLE):
-            check: Any = check_patterns if isinstance(role, Role) else passwords.check_otp_patterns
-            for finding in revalidate(f"roles/{name}", check, role):
+            for finding in risk_findings(f"roles/{name}", _risks(role)):
                 yield finding
 
     # --- the CA
 
-    async def read_authority(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+    async def read_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the CA public key."""
-        return Response(data={"public_key": (await _authority(view)).public})
+        return Response(data={"public_key": _public_key(ctx, await _authority(view))})
 
-    async def public_key(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+    async def public_key(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the CA public key as plain text."""
         try:
             authority = await _authority(view)
         except InvalidArgument:
             raise NotFound("no CA is configured") from None
-        return Response(raw=RawBody(content_type="text/plain", body=f"{authority.public}\n".encode()))
+        text = _public_key(ctx, authority) if ctx.like_vault else f"{authority.public}\n"
+        return Response(raw=RawBody(content_type="text/plain", body=text.encode()))
 
     async def make_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate or import the CA key."""
@@ -280,16 +288,19 @@ class SshEngine:
             raise InvalidArgument("private_key is missing: send one, or set generate_signing_key", field="private_key")
         else:
             private = await ctx.compute(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
-        authority = Authority(private=private, public=keys.public_of(private))
-        if data["public_key"] and keys.to_authorized_key(keys.read_public(data["public_key"])) != authority.public:
-            raise InvalidArgument("public_key does not match private_key", field="public_key")
+        authority = _new_authority(private, data["public_key"])
         save(view, "ca", authority)
-        return Response(data=None if data["private_key"] else {"public_key": authority.public})
+        is_returned = not data["private_key"] or (ctx.like_vault and data["generate_signing_key"] is None)
+        return Response(data={"public_key": _public_key(ctx, authority)} if is_returned else None)
 
     async def import_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store the CA key of a Vault snapshot. Unlike `config/ca`, this can be repeated."""
         private = await ctx.compute(keys.read_private, ctx.data["private_key"])
-        save(view, "ca", Authority(private=private, public=keys.public_of(private)))
+        try:
+            authority = _new_authority(private, ctx.data["public_key"])
+        except InvalidArgument:  # Vault does not check that the two keys match
+            authority = _new_authority(private, "")
+        save(view, "ca", authority)
         return Response()
 
     async def delete_authority(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
@@ -308,8 +319,13 @@ class SshEngine:
         role = (
             role_from_request(ctx.data) if ctx.data["key_type"] == "ca" else passwords.otp_role_from_request(ctx.data)
         )
+        if isinstance(role, Role) and (
+            signer_risks(role) or not role.allowed_user_key_lengths.keys() <= set(keys.KEY_TYPES)
+        ):
+            (await view.feature_level()).require(FeatureLevel.V0_4, "ssh-rsa or an unknown key type in an SSH role")
+        warnings = insecure.accept(_risks(role))
         _ROLES.save(ctx, view, role)
-        return Response()
+        return Response(warnings=warnings)
 
     # --- one-time passwords
 
@@ -347,6 +363,7 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
     data, kind = ctx.data, ctx.data["cert_type"] or USER
     if not (role.allow_host_certificates if kind == HOST else role.allow_user_certificates):
         raise InvalidArgument(f"cert_type {kind} is not allowed by role", field="cert_type")
+    insecure.enforce(signer_risks(role))
     public = keys.read_public(public_key)
     keys.check_length(public, role.allowed_user_key_lengths)
     if data["key_id"] and not role.allow_user_key_ids:
@@ -370,7 +387,7 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
         now + ttl_s,
         tuple(critical.items()),
         tuple(cert_extensions.items()),
-        role.algorithm_signer,
+        keys.SHA_256 if ctx.like_vault and role.algorithm_signer in ("", "default") else role.algorithm_signer,
     )
     return {"serial_number": f"{serial:x}", "signed_key": f"{signed}\n"}
 
@@ -392,9 +409,9 @@ def _kind(role: Role | PasswordRole | None) -> str:
 
 def _role_to_response(role: Role | PasswordRole) -> dict[str, Any]:
     """Return a role in Vault's response format, with lists as comma-separated strings."""
-    body: dict[str, Any] = {name: getattr(role, name) for name in role.__struct_fields__ if name != "format"}
+    body = response(role)
     for name, value in body.items():
-        if isinstance(value, tuple):
+        if isinstance(value, list):
             body[name] = ",".join(value)
     if isinstance(role, Role):
         body["allowed_user_key_lengths"] = {
@@ -402,6 +419,23 @@ def _role_to_response(role: Role | PasswordRole) -> dict[str, Any]:
         }
         body["algorithm_signer"] = role.algorithm_signer or "default"
     return body
+
+
+def _risks(role: Role | PasswordRole) -> list[insecure.Risk]:
+    return risks(role) if isinstance(role, Role) else unmatchable(passwords.check_otp_patterns, role)
+
+
+def _new_authority(private: bytes, written: str) -> Authority:
+    """Return a CA. Raise InvalidArgument unless `written` is empty, or the matching public key and nothing else."""
+    public = keys.public_of(private)
+    if written and keys.to_authorized_key(keys.read_public(written)) != public:
+        raise InvalidArgument("public_key does not match private_key", field="public_key")
+    # Servers trust every line of this text, so further lines are dropped.
+    return Authority(private=private, public=public, written=written if len(written.strip().splitlines()) == 1 else "")
+
+
+def _public_key(ctx: HandlerContext, authority: Authority) -> str:
+    return authority.written or (f"{authority.public}\n" if ctx.like_vault else authority.public)
 
 
 async def _authority(view: StorageView) -> Authority:

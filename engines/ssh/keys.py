@@ -30,7 +30,9 @@ _TYPES = {
 }
 KEY_TYPES = tuple(_TYPES)
 RSA_BITS = (2048, 3072, 4096)
-ALGORITHMS = _SHA_256, _SHA_512 = "rsa-sha2-256", "rsa-sha2-512"
+SHA_1, SHA_256, _SHA_512 = "ssh-rsa", "rsa-sha2-256", "rsa-sha2-512"
+_HASHES = {SHA_256: hashes.SHA256(), _SHA_512: hashes.SHA512(), SHA_1: hashes.SHA1()}  # noqa: S303
+ALGORITHMS = tuple(_HASHES)
 _FIDO_TYPES = ("sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com")
 _LENGTHS = Integers("The allowed lengths of a key type.", maximum=16384)
 
@@ -55,8 +57,6 @@ class KeyLengths(Field):
         by_type = coerce_map(value)
         if not isinstance(by_type, dict):
             raise InvalidArgument(f"{name} must map key types to lengths, such as rsa=4096", field=name)
-        if not by_type.keys() <= _TYPES.keys():
-            raise InvalidArgument(f"the key types in {name} must be among {', '.join(KEY_TYPES)}", field=name)
         return {key: _LENGTHS.read(lengths, name) for key, lengths in by_type.items()}
 
     def schema(self) -> dict[str, Any]:
@@ -143,7 +143,7 @@ def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -
         return
     family, bits = _family_and_bits(public.key)
     for name, lengths in allowed.items():
-        allowed_family, curve_bits = _TYPES[name]
+        allowed_family, curve_bits = _TYPES.get(name, ("", 0))
         fits = bits == curve_bits if curve_bits else bool({0, bits} & {*lengths})
         if allowed_family == family and (fits or family == "ed25519"):
             return
@@ -189,9 +189,9 @@ def certificate(
     signer = private_keys.load(authority)
     signed = builder.sign(signer).public_bytes().decode()
     is_fido = public.startswith("sk-")
-    if not is_fido and not (algorithm == _SHA_256 and isinstance(signer, rsa.RSAPrivateKey)):
+    if not is_fido and not (algorithm in (SHA_256, SHA_1) and isinstance(signer, rsa.RSAPrivateKey)):
         return signed
-    # The library supports neither FIDO keys nor rsa-sha2-256 (RFC 8332), so its certificate is edited and signed again.
+    # The library supports neither FIDO keys nor other RSA hashes, so its certificate is edited and signed again.
     body = base64.b64decode(signed.split()[1])
     body = _without_signature(body, base64.b64decode(_encode(signer.public_key()).split()[1]))
     if is_fido:
@@ -215,8 +215,8 @@ def _with_fido_key(body: bytes, subject: SshPublicKey) -> bytes:
 def _signature(signer: Any, body: bytes, algorithm: str) -> bytes:
     """Sign data and return the signature in SSH wire format."""
     if isinstance(signer, rsa.RSAPrivateKey):
-        name, digest = (_SHA_256, hashes.SHA256()) if algorithm == _SHA_256 else (_SHA_512, hashes.SHA512())
-        return _strings(name.encode(), signer.sign(body, padding.PKCS1v15(), digest))
+        name = algorithm if algorithm in _HASHES else _SHA_512
+        return _strings(name.encode(), signer.sign(body, padding.PKCS1v15(), _HASHES[name]))
     if isinstance(signer, ec.EllipticCurvePrivateKey):
         by_size = {256: hashes.SHA256(), 384: hashes.SHA384(), 521: hashes.SHA512()}
         numbers = utils.decode_dss_signature(signer.sign(body, ec.ECDSA(by_size[signer.key_size])))

@@ -9,14 +9,15 @@ import hashlib
 import ipaddress
 import uuid
 from collections.abc import Mapping
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
+from holdfast.core.plugin.declared import Written, parameters, updated
 from holdfast.core.plugin.forms import Networks, contained
 from holdfast.engines.ssh import zero_address
-from holdfast.engines.ssh.role import allows_all, check_literals
+from holdfast.engines.ssh.role import CA_ROLE_FIELDS, CommaList, allows_all, check_literals
 from holdfast.proto.errors import Corruption, InvalidArgument
 
 ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
@@ -24,11 +25,6 @@ ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
 
 _PORT = 22
 
-OTP_ROLE_FIELDS: Mapping[str, Field] = {
-    "cidr_list": Networks("The networks of the servers for which passwords may be generated."),
-    "exclude_cidr_list": Networks("Networks to exclude from cidr_list."),
-    "port": Integer("The SSH port, which is returned to the client with the password.", maximum=65_535, default=_PORT),
-}
 CREDENTIAL: Mapping[str, Field] = {
     "ip": Text("The server's IP address.", required=True),
     "username": Text("The user name on the server. Defaults to the role's default_user."),
@@ -47,11 +43,19 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
     """A stored OTP role."""
 
     format: int = 1
-    allowed_users: tuple[str, ...]
-    default_user: str
-    cidr_list: tuple[str, ...]
-    exclude_cidr_list: tuple[str, ...]
-    port: int
+    allowed_users: Annotated[tuple[str, ...], CA_ROLE_FIELDS["allowed_users"]] = ()
+    default_user: Annotated[str, CA_ROLE_FIELDS["default_user"]] = ""
+    cidr_list: Annotated[
+        tuple[str, ...],
+        CommaList("The networks of the servers for which passwords may be generated.", items=Networks("")),
+    ] = ()
+    exclude_cidr_list: Annotated[
+        tuple[str, ...], CommaList("Networks to exclude from cidr_list.", items=Networks(""))
+    ] = ()
+    port: Annotated[
+        int, Integer("The SSH port, which is returned to the client with the password.", maximum=65_535)
+    ] = _PORT
+    written: Written = ()
 
     def serves(self, ip: str) -> bool:
         """Return whether the role allows passwords for the server at `ip`."""
@@ -61,6 +65,9 @@ class PasswordRole(msgspec.Struct, frozen=True, kw_only=True, tag="otp"):
             and contained(host, self.cidr_list)
             and not (self.exclude_cidr_list and contained(host, self.exclude_cidr_list))
         )
+
+
+OTP_ROLE_FIELDS: Mapping[str, Field] = parameters(PasswordRole, replaces=True)
 
 
 class Password(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,10 +83,7 @@ def otp_role_from_request(data: Mapping[str, Any]) -> PasswordRole:
     """Build an OTP role from request parameters. Raise InvalidArgument if they are invalid."""
     if not data["default_user"]:
         raise InvalidArgument("default_user is missing: an OTP role requires it", field="default_user")
-    values = {name: data[name] for name in ("allowed_users", "default_user", *OTP_ROLE_FIELDS)}
-    role = PasswordRole(**values | {"port": data["port"] or _PORT})
-    check_otp_patterns(role)
-    return role
+    return updated(PasswordRole, {**data, "port": data["port"] or _PORT})
 
 
 def check_otp_patterns(role: PasswordRole) -> None:

@@ -3,87 +3,109 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
+from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Caller, Duration, Field, Text, Texts
+from holdfast.core.plugin.declared import Written, parameters, updated
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.identity_templates import check_template, expand, expand_list
-from holdfast.engines.ssh.keys import ALGORITHMS, KeyLengths
+from holdfast.core.plugin.helpers.unmatchable import unmatchable
+from holdfast.engines.ssh.keys import ALGORITHMS, KEY_TYPES, SHA_1, KeyLengths
 from holdfast.proto.errors import InvalidArgument
 
 USER, HOST = "user", "host"
 ANY = "*"
 _LONE_WILDCARD = "contains * among other entries, where it is not a wildcard: list exact names, or only * to allow all"
 
+_ANY_TEXT = Texts("")
+
 KEY_ID = "vault-{{token_display_name}}-{{public_key_hash}}"
 """Vault's default key id format, so that existing searches of sshd logs keep working."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class CommaList(Texts):
+    """A list that Vault stores as one string. `read` returns that string as written, and `effective` the items.
+
+    items: parses and validates the items.
+    """
+
+    items: Texts = _ANY_TEXT
+
+    def read(self, value: Any, name: str) -> Any:
+        items = self.items.read(value, name)
+        if any("," in item for item in items):
+            return items
+        return value if isinstance(value, str) else ",".join(items)
+
+    def effective(self, value: Any) -> Any:
+        return self.items.read(value, "")
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
     """A stored CA role. Durations are in seconds, and a TTL of 0 selects the mount's setting."""
 
     format: int = 1
-    allow_user_certificates: bool
-    allow_host_certificates: bool
-    allowed_users: tuple[str, ...]
-    allowed_users_template: bool
-    default_user: str
-    default_user_template: bool
-    allowed_domains: tuple[str, ...]
-    allowed_domains_template: bool
-    allow_bare_domains: bool
-    allow_subdomains: bool
-    allow_empty_principals: bool
-    allow_user_key_ids: bool
-    key_id_format: str
-    allowed_critical_options: tuple[str, ...]
-    default_critical_options: dict[str, str]
-    allowed_extensions: tuple[str, ...]
-    default_extensions: dict[str, str]
-    default_extensions_template: bool
-    allowed_user_key_lengths: dict[str, tuple[int, ...]]
-    algorithm_signer: str
-    ttl: int
-    max_ttl: int
-    not_before_duration: int
+    allow_user_certificates: Annotated[bool, Boolean("Allow signing user certificates.")] = False
+    allow_host_certificates: Annotated[bool, Boolean("Allow signing host certificates.")] = False
+    allowed_users: Annotated[
+        tuple[str, ...], CommaList("The user names that certificates may contain. * allows all.")
+    ] = ()
+    allowed_users_template: Annotated[
+        bool, Boolean("Expand identity templates in allowed_users, such as {{identity.entity.name}}.")
+    ] = False
+    default_user: Annotated[
+        str, Text("The user names, separated by commas, for requests that specify none. They must also be allowed.")
+    ] = ""
+    default_user_template: Annotated[bool, Boolean("Expand identity templates in default_user.")] = False
+    allowed_domains: Annotated[
+        tuple[str, ...], CommaList("The domains that host certificates may contain. * allows all.")
+    ] = ()
+    allowed_domains_template: Annotated[bool, Boolean("Expand identity templates in allowed_domains.")] = False
+    allow_bare_domains: Annotated[bool, Boolean("Allow the domains in allowed_domains themselves.")] = False
+    allow_subdomains: Annotated[bool, Boolean("Allow subdomains of allowed_domains.")] = False
+    allow_empty_principals: Annotated[
+        bool, Boolean("Allow certificates without principals, which are valid for any user or host.")
+    ] = False
+    allow_user_key_ids: Annotated[bool, Boolean("Allow requests to set the key id, which sshd logs.")] = False
+    key_id_format: Annotated[
+        str, Text("The template for the key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}.")
+    ] = ""
+    allowed_critical_options: Annotated[
+        tuple[str, ...], CommaList("The critical options that requests may set. If empty, all are allowed.")
+    ] = ()
+    default_critical_options: Annotated[
+        dict[str, str], Metadata("The critical options for requests that set none.")
+    ] = {}
+    allowed_extensions: Annotated[
+        tuple[str, ...], CommaList("The extensions that requests may set. * allows all.")
+    ] = ()
+    default_extensions: Annotated[
+        dict[str, str], Metadata("The extensions for requests that set none, such as permit-pty.")
+    ] = {}
+    default_extensions_template: Annotated[
+        bool, Boolean("Expand identity templates in the values of default_extensions.")
+    ] = False
+    allowed_user_key_lengths: Annotated[
+        dict[str, tuple[int, ...]], KeyLengths("The allowed key types and lengths. If empty, all are allowed.")
+    ] = {}
+    algorithm_signer: Annotated[
+        str, Text("The signature algorithm, if the CA has an RSA key.", choices=("default", *ALGORITHMS))
+    ] = ""
+    ttl: Annotated[int, Duration("The default validity period of certificates.")] = 0
+    max_ttl: Annotated[int, Duration("The maximum validity period that a request may specify.")] = 0
+    not_before_duration: Annotated[
+        int, Duration("How far to backdate the start of validity, to tolerate clock skew.")
+    ] = 30
+    written: Written = ()
 
 
-def _flag(text: str) -> Boolean:
-    return Boolean(text, default=False)
-
-
-CA_ROLE_FIELDS: Mapping[str, Field] = {
-    "allow_user_certificates": _flag("Allow signing user certificates."),
-    "allow_host_certificates": _flag("Allow signing host certificates."),
-    "allowed_users": Texts("The user names that certificates may contain. * allows all."),
-    "allowed_users_template": _flag("Expand identity templates in allowed_users, such as {{identity.entity.name}}."),
-    "default_user": Text(
-        "The user names, separated by commas, for requests that specify none. They must also be allowed."
-    ),
-    "default_user_template": _flag("Expand identity templates in default_user."),
-    "allowed_domains": Texts("The domains that host certificates may contain. * allows all."),
-    "allowed_domains_template": _flag("Expand identity templates in allowed_domains."),
-    "allow_bare_domains": _flag("Allow the domains in allowed_domains themselves."),
-    "allow_subdomains": _flag("Allow subdomains of allowed_domains."),
-    "allow_empty_principals": _flag("Allow certificates without principals, which are valid for any user or host."),
-    "allow_user_key_ids": _flag("Allow requests to set the key id, which sshd logs."),
-    "key_id_format": Text(
-        "The template for the key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}."
-    ),
-    "allowed_critical_options": Texts("The critical options that requests may set. If empty, all are allowed."),
-    "default_critical_options": Metadata("The critical options for requests that set none.", default={}),
-    "allowed_extensions": Texts("The extensions that requests may set. * allows all."),
-    "default_extensions": Metadata("The extensions for requests that set none, such as permit-pty.", default={}),
-    "default_extensions_template": _flag("Expand identity templates in the values of default_extensions."),
-    "allowed_user_key_lengths": KeyLengths("The allowed key types and lengths. If empty, all are allowed.", default={}),
-    "algorithm_signer": Text("The signature algorithm, if the CA has an RSA key.", choices=("default", *ALGORITHMS)),
-    "ttl": Duration("The default validity period of certificates.", default=0),
-    "max_ttl": Duration("The maximum validity period that a request may specify.", default=0),
-    "not_before_duration": Duration("How far to backdate the start of validity, to tolerate clock skew.", default=30),
-}
+CA_ROLE_FIELDS: Mapping[str, Field] = parameters(Role, replaces=True)
 
 
 def role_from_request(data: Mapping[str, Any]) -> Role:
@@ -95,13 +117,27 @@ def role_from_request(data: Mapping[str, Any]) -> Role:
         )
     if 0 < data["max_ttl"] < data["ttl"]:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
-    role = Role(**{name: data[name] for name in CA_ROLE_FIELDS})
-    check_patterns(role)
-    return role
+    return updated(Role, data)
+
+
+def risks(role: Role) -> list[Risk]:
+    """Return the role's settings that Vault accepts, but that are unwise."""
+    return [*unmatchable(check_patterns, role), *signer_risks(role)]
+
+
+def signer_risks(role: Role) -> list[Risk]:
+    """Return a risk if the role signs with SHA-1."""
+    problem = f"algorithm_signer={SHA_1} signs with SHA-1, which is insecure, and OpenSSH 8.2 and later reject it"
+    return [Risk("algorithm_signer", problem, "use rsa-sha2-256")] if role.algorithm_signer == SHA_1 else []
 
 
 def check_patterns(role: Role) -> None:
     """Raise InvalidArgument if the role contains a pattern or template that can never match."""
+    if not role.allowed_user_key_lengths.keys() <= set(KEY_TYPES):
+        raise InvalidArgument(
+            f"a key type in allowed_user_key_lengths can never match: use {', '.join(KEY_TYPES)}",
+            field="allowed_user_key_lengths",
+        )
     check_template("default_user", role.default_user, enabled=role.default_user_template)
     for value in role.default_extensions.values():
         check_template("default_extensions", value, enabled=role.default_extensions_template)

@@ -136,7 +136,7 @@ def type_of(name: str, parameter_set: str = "") -> KeyType:
     if kind is None:
         sets = ", ".join(candidate.parameter_set for candidate in TYPES.values() if candidate.api_name == name)
         raise InvalidArgument(f"parameter_set must be one of {sets}", field="parameter_set")
-    if parameter_set and parameter_set != kind.parameter_set:
+    if parameter_set and kind.parameter_set and parameter_set != kind.parameter_set:
         raise InvalidArgument("parameter_set is not valid for this key type", field="parameter_set")
     return kind
 

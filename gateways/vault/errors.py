@@ -97,6 +97,8 @@ _CASES: Sequence[_Case] = (
     _case(NotFound, "auth/token/(?:lookup|renew)-accessor", "invalid accessor", 400),
     _case(NotFound, "auth/token/create/(.+)", "unknown role {0}", 400),
     _case(InvalidArgument, "sys/wrapping/(?!wrap$).+", _NOT_WRAPPED),
+    _case(InvalidArgument, ".+/issuer/.+", "", 500, field="issuer"),  # PKI, only in Vault mode
+    _case(InvalidArgument, ".+/key/[^/]+", "", 500, writes=False, field="key"),
     _case(Conflict, ".+/data/.+", "check-and-set parameter did not match the current version"),
 )
 

@@ -12,9 +12,6 @@ from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common import json_codec
 from holdfast.proto.errors import FailedPrecondition
 
-VERSIONS_MAX = 1000
-"""The most versions that Holdfast retains of one secret."""
-
 
 class Collection(NamedTuple):
     """The objects under a list path.
@@ -119,19 +116,13 @@ def _describe_secret(base: str, store: Store, name: str) -> Data | None:
 
 
 def _compare_versioned_mount(comparison: Comparison, base: str) -> None:
-    """Compare a KV version 2 mount. Vault's max_versions is compared as the import stores it: as Vault applies it."""
-    mount_limit = (comparison.source.read(f"{base}config") or {}).get("max_versions") or 0
-
-    def adjust_limit(store: Store, properties: Data | None) -> Data | None:
-        if store is comparison.source and properties and properties["max_versions"]:
-            return {**properties, "max_versions": min(max(properties["max_versions"], mount_limit), VERSIONS_MAX)}
-        return properties
+    """Compare a KV version 2 mount."""
 
     def describe_config(store: Store, name: str) -> Data | None:
-        return adjust_limit(store, select(store.read(base + name), "max_versions", "cas_required"))
+        return select(store.read(base + name), "max_versions", "cas_required")
 
     def describe_secret(store: Store, name: str) -> Data | None:
-        return adjust_limit(store, _describe_versioned_secret(base, store, name))
+        return _describe_versioned_secret(base, store, name)
 
     comparison.compare("kv configuration", base, ["config"], describe_config)
     comparison.compare("secret", base, comparison.walk_both("secret", f"{base}metadata/"), describe_secret)

@@ -12,10 +12,10 @@ from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import jws, store
-from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse, account_of, directory_of
+from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse, account_of, directory_name
 from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.engines.pki.acme.store import Account, EabKey
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import NotFound
 
 _PAGE = 100
 _CONTACTS_MAX, _CONTACT_BYTES_MAX = 10, 256
@@ -61,11 +61,11 @@ def record_account_use(request: AcmeRequest) -> None:
         records.save(request.view, f"acme/accounts/{request.account_id}", account)
 
 
-async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[str, int]:
+async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[str, int, int]:
     """Examine one page of accounts, and delete those that have been unused for max_ttl plus `safety_s`.
 
     A revoked account is retained, so that its key cannot register again.
-    Return the cursor for the next page ("" after the last page) and the number of deleted accounts.
+    Return the cursor for the next page ("" after the last page) and the numbers of examined and deleted accounts.
     """
     names, removed = await view.list("acme/accounts", after=after, limit=_PAGE), 0
     before = now - safety_s - (await store.config(view)).max_ttl
@@ -77,7 +77,7 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
             view.delete(f"acme/accounts/{name}")
             view.delete(f"acme/keys/{jws.thumbprint(account.key)}/{store.directory_hash(account.directory)}")
             removed += 1
-    return names[-1] if len(names) >= _PAGE else "", removed
+    return names[-1] if len(names) >= _PAGE else "", len(names), removed
 
 
 async def update_account(request: AcmeRequest) -> AcmeResponse:
@@ -181,13 +181,9 @@ def _is_valid_eab_id(name: str) -> bool:
 
 
 async def create_eab_key(ctx: HandlerContext, view: StorageView) -> Response:
-    """Create a single-use EAB key. Requires a token."""
-    try:
-        directory = await directory_of(ctx, view)
-    except Problem as problem:
-        raise InvalidArgument(problem.detail) from None
+    """Create a single-use EAB key. Requires a token. As in Vault, the directory need not be available yet."""
     name, secret = records.new_id(ctx), _SECRET_START + ctx.random_bytes(32)
-    binding = EabKey(secret=secret, directory=directory.name, created=rfc3339(ctx.now))
+    binding = EabKey(secret=secret, directory=directory_name(ctx), created=rfc3339(ctx.now))
     records.save(view, f"acme/eab/{name}", binding)
     return Response(data={"id": name, "key": jws.encode_base64url(secret), **_eab_to_response(binding)})
 
@@ -209,7 +205,9 @@ async def delete_eab_key(ctx: HandlerContext, view: StorageView) -> Response:
     path = f"acme/eab/{ctx.fields['binding']}"
     existed = await view.get(path) is not None
     view.delete(path)
-    return Response(warnings=() if existed else ("no EAB key with this id exists: an account may have used it",))
+    if not existed:
+        return Response(warnings=("no EAB key with this id exists: an account may have used it",))
+    return Response(warnings=("the EAB key was deleted",) if ctx.like_vault else ())  # Vault's status is 200
 
 
 def _eab_to_response(binding: EabKey) -> dict[str, str]:

@@ -92,12 +92,16 @@ async def directory_of(ctx: HandlerContext, view: StorageView) -> Directory:
     mount_url = (await records.load_settings(view)).path.rstrip("/")
     if not mount_url:
         raise FailedPrecondition("the mount's URL is not configured: write path=https://... to config/cluster")
-    parts = [f"{folder}/{ctx.fields[name]}" for folder, name in _FOLDERS if ctx.fields.get(name)]
-    name = "/".join((*parts, "acme"))
+    name = directory_name(ctx)
     return Directory(name, f"{mount_url}/{name}", config, await _role(ctx, view, config))
 
 
 _FOLDERS = (("issuer", "issuer"), ("roles", "role"))
+
+
+def directory_name(ctx: HandlerContext) -> str:
+    """Return the path of the request's directory within the mount."""
+    return "/".join((*(f"{folder}/{ctx.fields[name]}" for folder, name in _FOLDERS if ctx.fields.get(name)), "acme"))
 
 
 async def _role(ctx: HandlerContext, view: StorageView, config: Config) -> Role:

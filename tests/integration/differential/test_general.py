@@ -43,7 +43,7 @@ def test_general(servers: Servers) -> None:
         api.get("sys/mounts/kv/tune")
 
         api.post("sys/mounts/pki", type="pki")
-        api.get("pki/issuer/default", error="")
+        api.reject("pki/issuer/absent/revoke")
         api.post("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="")
         api.post("pki/roles/web", allow_any_name="1", key_type="ec", ttl="1h", max_ttl="")
         api.post("pki/issue/web", common_name="web.example.test", ttl="")

@@ -28,6 +28,13 @@ def test_kv(servers: Servers) -> None:
         for action, error in (("delete", ""), ("undelete", None), ("destroy", "")):
             api.post(f"versioned/{action}/a", versions=[1])
             api.get("versioned/data/a?version=1", error=error)
+            api.get("versioned/metadata/a")
+        api.post("versioned/metadata/few", max_versions=2)
+        for number in range(7):
+            api.post("versioned/data/few", data={"a": number})
+        api.delete("versioned/data/few")
+        api.get("versioned/metadata/few")
+        api.list("versioned/metadata/?exclude_deleted=true")
         api.get("versioned/a", error="Invalid path for a versioned K/V secrets engine")
         api.post("versioned/config", cas_required=True)
         api.reject("versioned/data/a", "check-and-set parameter required for this call", data={"a": "b"})

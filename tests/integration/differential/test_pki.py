@@ -29,6 +29,9 @@ def read_without_an_issuer(api: Session) -> None:
         api.get(f"pki/{path}")
     for path in ("cert/ca", "cert/ca_chain", "issuer/default", "cert/crl"):
         api.get(f"pki/{path}", error="" if path in ("issuer/default", "cert/crl") else "no default issuer")
+    for path in ("", "/pem", "/json", "/crl"):
+        api.get(f"pki/issuer/absent{path}", error="unable to find PKI issuer for reference")
+    api.get("pki/key/absent", error="unable to find PKI key for reference")
     for folder in ("issuers", "keys", "roles", "certs", "certs/revoked", "eab", "acme/mgmt/account/keyid"):
         api.list(f"pki/{folder}", error="")
 
@@ -45,6 +48,7 @@ def configure(api: Session) -> None:
     }.items():
         api.get(f"pki/config/{name}")
         api.configure(f"pki/config/{name}", **change)
+    api.post("pki/roles/absent/acme/new-eab")
     binding = api.post("pki/acme/new-eab")
     api.list("pki/eab")
     api.delete(f"pki/eab/{binding['data.id']}")

@@ -3,6 +3,8 @@
 from support.differential import Servers
 from support.ssh_samples import PUBLIC
 
+from holdfast.engines.ssh import keys
+
 USERS = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "ada,bob", "default_user": "ada"}
 OTP = {"key_type": "OTP", "default_user": "ada", "cidr_list": "127.0.0.0/8"}
 
@@ -15,6 +17,16 @@ def test_ssh(servers: Servers) -> None:
         api.configure("ssh/config/ca", key_type="ed25519")
         api.reject("ssh/config/ca", "keys are already configured", key_type="ed25519")
         api.get("ssh/public_key", token="")
+        private = keys.new_key("ed25519", 0)
+        for ending, generate in ((" ca@example.test\n", {}), ("", {"generate_signing_key": False})):
+            api.delete("ssh/config/ca")
+            api.configure(
+                "ssh/config/ca",
+                private_key=keys.pem_of(private),
+                public_key=keys.public_of(private) + ending,
+                **generate,
+            )
+            api.get("ssh/public_key", token="")
         api.crud(
             "ssh/roles", USERS, {**USERS, "ttl": "1h", "allowed_user_key_lengths": {"rsa": [2048, 4096], "ec": "256"}}
         )

@@ -17,14 +17,14 @@ def fill(vault: RaftVault, stack: ExitStack) -> None:
     vault.write("sys/mounts/kv1", type="kv", description="since 2016", config={"default_lease_ttl": "5m"})
     for path in V1_PATHS:
         vault.write(f"kv1/{path.replace('%', '%25')}", path=path, **ODD_DATA)
-    vault.write("sys/mounts/kv-converted", type="kv")
+    vault.write("sys/mounts/kv-converted", type="kv", options={"type": "kv-v2"})
     vault.write("kv-converted/old", value="from version 1")
     vault.write("sys/mounts/kv-converted/tune", options={"version": "2"})
     for mount in ("kv2", "kv-empty"):
         vault.write(f"sys/mounts/{mount}", type="kv", options={"version": "2"})
     for mount in ("kv2", "kv-empty", "kv-converted"):
         eventually(lambda mount=mount: vault.request("GET", f"{mount}/config").ok, "the mount is versioned")
-    vault.write("kv-converted/config", max_versions=7, cas_required=True, delete_version_after="1000h")
+    vault.write("kv-converted/config", max_versions=5000, cas_required=True, delete_version_after="1000h")
 
     vault.write("kv2/metadata/history", max_versions=4, custom_metadata={"owner": "wéb"})
     for number in range(1, 8):
@@ -56,8 +56,11 @@ def _read_metadata(api: Api, path: str) -> dict[str, Any]:
 
     names = ("current_version", "oldest_version", "max_versions", "cas_required", "delete_version_after")
     return {
-        **{name: metadata[name] for name in (*names, "custom_metadata")},
+        **{name: metadata[name] for name in (*names, "custom_metadata", "last_updated_by")},
         "times": [parse(metadata["created_time"]), parse(metadata["updated_time"])],
+        "actors": {
+            number: (version["created_by"], version["deleted_by"]) for number, version in metadata["versions"].items()
+        },
         "versions": {
             number: (parse(version["created_time"]), parse(version["deletion_time"]), version["destroyed"])
             for number, version in metadata["versions"].items()
@@ -98,7 +101,7 @@ class TestKv:
         assert cluster.read("kv-converted/data/old")["data"] == {"value": "from version 1"}
         config = cluster.read("kv-converted/config")
         assert (config["max_versions"], config["cas_required"], config["delete_version_after"]) == (
-            7,
+            5000,
             True,
             "1000h0m0s",
         )

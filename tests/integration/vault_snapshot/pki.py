@@ -78,7 +78,15 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     vault.write(f"{MOUNT}/config/cluster", path=URL, aia_path="http://ca.example.test/aia")
     vault.write(f"{MOUNT}/config/urls", ocsp_servers=["{{cluster_aia_path}}/ocsp"], enable_templating=True)
     vault.write(f"{MOUNT}/config/crl", expiry="48h", auto_rebuild=True, enable_delta=True, ocsp_expiry="1h")
-    vault.write(f"{MOUNT}/config/auto-tidy", enabled=True, tidy_cert_store=True, safety_buffer="100h")
+    vault.write(
+        f"{MOUNT}/config/auto-tidy",
+        enabled=True,
+        tidy_cert_store=True,
+        safety_buffer="100h",
+        tidy_expired_issuers=True,
+        issuer_safety_buffer="1h",
+        pause_duration="1500ms",
+    )
     vault.write(f"{MOUNT}/config/acme", enabled=True, allowed_roles="web", default_directory_policy="forbid")
     held["account"], held["blocked"] = register(vault), register(vault)
     vault.write(f"{MOUNT}/acme/mgmt/account/keyid/{held['blocked'].account.rpartition('/')[2]}", status="revoked")
@@ -131,7 +139,6 @@ class TestPki:
 
     def test_an_old_role_is_upgraded_as_vault_upgrades_it(self, vault: Api, cluster: Api) -> None:
         assert differences(vault, cluster, f"{LEGACY}/roles/old") == {  # different spellings of the defaults
-            "not_before_duration": (0, 30),
             "serial_number_source": ("", "json-csr"),
             "signature_bits": (256, 0),
         }

@@ -74,6 +74,8 @@ class ObjectCases(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The path below the mount, if its captures cannot be NAME."""
     read: str = ""
     """The path below the mount that returns the object, if it is not the one that is written."""
+    keep: bool = False
+    """Whether the object is not deleted between parameters, because a write cannot create it."""
     base: Json = {}
     """Parameters that every write has."""
     values: Json = {}
@@ -155,7 +157,7 @@ def compare_read_back(api: Session, cases: MountCases, *, draw: random.Random | 
             _write(api, f"{cases.mount}/{prerequisite}", body, "setup", optional=path != chosen[0][0])
         for _, own, name, schema in group:
             written = f"{cases.mount}/{own.path}" if own.path else path
-            for server in api.servers if path in deletable else ():
+            for server in api.servers if path in deletable and not own.keep else ():
                 server.send("DELETE", written)
             _compare_parameter(api, written, f"{cases.mount}/{own.read}" if own.read else written, own, name, schema)
     return len(chosen)

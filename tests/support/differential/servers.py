@@ -66,7 +66,14 @@ def start_servers() -> Iterator[Servers]:
         http = stack.enter_context(requests.Session())
         http.trust_env, http.verify = False, str(holdfast.cluster.ca_file)
         ours = Server(f"https://{holdfast.cluster.nodes[0].api_address}", holdfast.token, http)
-        yield Servers([ours, *(Server(vault.address, TOKEN, http) for vault in vaults)])
+        all_ = [ours, *(Server(vault.address, TOKEN, http) for vault in vaults)]
+        yield Servers([_with_new_root_token(server) for server in all_])
+
+
+def _with_new_root_token(server: Server) -> Server:
+    """Replace the initial root token, whose ID, display name and path depend on how the server was started."""
+    auth = server.send("POST", "auth/token/create", {"policies": ["root"], "no_parent": True}).body["auth"]
+    return Server(server.url, auth["client_token"], server.http)
 
 
 def _prepare(cluster: LocalCluster) -> None:

@@ -51,9 +51,9 @@ def test_kv_numbers_are_compared_as_vault_rounds_them(returned: object, stored: 
     assert find_problems("kv", kv_mount(returned), kv_mount(stored)) == ([] if is_same else ["differs in version 1"])
 
 
-@pytest.mark.parametrize(("own", "applied"), [(5, 20), (30, 30), (5000, 1000)])
-def test_max_versions_must_be_the_limit_that_vault_applies(own: int, applied: int) -> None:
-    assert find_problems("kv", kv_mount(limit=own), kv_mount(limit=applied)) == []
+@pytest.mark.parametrize("own", [6, 5000])
+def test_max_versions_must_be_as_written(own: int) -> None:
+    assert find_problems("kv", kv_mount(limit=own), kv_mount(limit=own)) == []
     assert find_problems("kv", kv_mount(limit=own), kv_mount(limit=5)) == ["differs in max_versions"]
 
 

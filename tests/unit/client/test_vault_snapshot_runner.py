@@ -147,12 +147,13 @@ def test_the_newest_versions_survive_when_a_large_history_is_rejected_in_part() 
     assert report.imported["kv secret"] == 1
 
 
-def test_a_history_beyond_the_limit_keeps_its_newest_versions_and_is_reported() -> None:
+def test_a_history_beyond_the_limit_keeps_its_newest_versions_and_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.client.migration.snapshot.translators.kv.VERSIONS_MAX", 1000)
     vault = GeneratedVault()
     vault.add_secret("long", [{}] * 1002, {7: 5000})
     report, [step] = translate(vault, stages=[translate_kv])
     [secret] = step.data["secrets"]
-    assert (secret["max_versions"], secret["oldest_version"], secret["versions"][0]["version"]) == (1000, 3, 3)
+    assert (secret["max_versions"], secret["oldest_version"], secret["versions"][0]["version"]) == (5000, 3, 3)
     assert findings(report) == {"secret/long": "note", "secret/long (the 2 oldest versions)": "left_out"}
 
 
@@ -164,11 +165,11 @@ def test_expiry_that_the_mount_disables_is_not_enabled_by_the_import() -> None:
     assert "delete_version_after" not in config.data.keys() | step.data["secrets"][0].keys()
 
 
-def test_a_setting_that_vault_overrides_with_the_mounts_is_imported_with_its_effective_value() -> None:
+def test_a_setting_that_vault_overrides_with_the_mounts_is_imported_as_written() -> None:
     vault = GeneratedVault()
     vault.put(f"{vault.kv_prefix}config", encode_message({1: 5, 3: encode_message({1: 60})}))
     vault.add_secret("a", [{}], {7: 2, 9: encode_message({1: 3600})})
     report, [_, step] = translate(vault, stages=[translate_kv])
     [secret] = step.data["secrets"]
-    assert (secret["max_versions"], secret["delete_version_after"]) == (5, 60)
-    assert findings(report) == {"secret/a": "note"}
+    assert (secret["max_versions"], secret["delete_version_after"]) == (2, 3600)
+    assert not findings(report)

@@ -6,7 +6,6 @@ import pytest
 from support.core_node import CoreNode
 
 from holdfast.common.json_codec import DATA_BYTES_MAX
-from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, Unimplemented
 
 DAY_S = 86_400
@@ -296,7 +295,7 @@ async def test_a_metadata_write_without_settings_makes_nothing() -> None:
 @pytest.mark.parametrize(
     ("member", "value"),
     [
-        ("max_versions", -1), ("max_versions", MAX_VERSIONS_LIMIT + 1), ("max_versions", True), ("max_versions", "x"),
+        ("max_versions", -1), ("max_versions", 2**32), ("max_versions", True), ("max_versions", "x"),
         ("cas_required", 2), ("cas_required", "yes"), ("delete_version_after", "-1s"), ("delete_version_after", "soon"),
         ("delete_version_after", "99999999h"), ("delete_version_after", True), ("delete_version_after", 1.5),
         ("custom_metadata", {f"k{n}": "v" for n in range(65)}), ("custom_metadata", {"": "v"}),

@@ -15,7 +15,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from support.core_node import CoreNode
 from support.pki_node import WEB, crl, issued, parsed, pki
 
-from holdfast.engines.pki import engine
+from holdfast.common import insecure
 from holdfast.engines.pki.name_constraints import extension_of
 from holdfast.engines.pki.role import Role
 from holdfast.gateways.vault.requests import path_of
@@ -236,6 +236,11 @@ async def test_ocsp_by_get_works_wherever_the_base64_has_slashes(slash: str) -> 
     assert any(text.endswith("A/") for text in texts)
 
 
+async def test_a_malformed_allowed_other_san_is_rejected() -> None:
+    with pytest.raises(InvalidArgument, match="allowed_other_sans"):
+        await pki({"allowed_other_sans": "1.2.3.4:me"})
+
+
 NEVER_MATCH: list[dict[str, Any]] = [
     {"allowed_domains": "web-*.example.com", "allow_subdomains": True},
     {"allowed_domains": "*.example.com", "allow_subdomains": True},
@@ -246,17 +251,17 @@ NEVER_MATCH: list[dict[str, Any]] = [
     {"allowed_uri_sans": "spiffe://{{identity.entity.name}}"},
     {"allowed_uri_sans": "spiffe://{{identity.entity.name", "allowed_uri_sans_template": True},
     {"allowed_user_ids": "{{identity.entity.name}}"},
-    {"allowed_other_sans": "1.2.3.4:me"},
 ]
 
 
 @pytest.mark.parametrize("role", NEVER_MATCH)
-async def test_a_pattern_that_can_never_match_is_rejected_and_a_stored_one_is_reported(
+async def test_a_pattern_that_can_never_match_is_reported_and_can_be_forbidden(
     role: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(engine, "check_patterns", lambda _: None)
-        node = await pki(role)
+    node = await pki(role)
+    (warning,) = (await node.core.handle(node.request("update", "pki/roles/r", {"key_type": "ec", **role}))).warnings
+    assert next(iter(role)) in warning
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
     with pytest.raises(InvalidArgument, match=next(iter(role))):
         await node.ask("update", "pki/roles/new", role)
     await issued(node, "localhost")
@@ -276,5 +281,8 @@ async def test_a_pattern_that_can_never_match_is_rejected_and_a_stored_one_is_re
         {"allowed_other_sans": "*,1.2.3;utf8:*"},
     ],
 )
-async def test_common_patterns_of_vault_roles_are_accepted(role: dict[str, Any]) -> None:
+async def test_common_patterns_of_vault_roles_are_accepted(
+    role: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
     await pki(role)

@@ -121,8 +121,10 @@ async def test_the_sha1_signature_of_a_csr_is_verified() -> None:
 async def test_a_subject_may_exceed_the_lengths_of_rfc_5280() -> None:
     node, name = await pki({**WEB, "country": "Germany"}), f"{'a' * 60}.example.com"
     assert (await issued(node, name)).subject.rfc4514_string() == f"CN={name},C=Germany"
+    await node.ask("patch", "pki/roles/r", {"country": "Österreich"})
+    assert (await issued(node, name)).subject.rfc4514_string().endswith("C=Österreich")
     with pytest.raises(InvalidArgument, match="country must be"):
-        await node.ask("patch", "pki/roles/r", {"country": "Österreich"})
+        await node.ask("patch", "pki/roles/r", {"subject_order": "legacy"})
 
 
 async def test_settings_that_earlier_releases_would_misread_need_upgraded_nodes() -> None:

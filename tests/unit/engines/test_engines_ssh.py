@@ -11,8 +11,7 @@ from support.ssh_samples import PUBLIC
 
 from holdfast.common import insecure
 from holdfast.core.request import Response
-from holdfast.engines.ssh import SshEngine, otp
-from holdfast.engines.ssh import role as ca_role
+from holdfast.engines.ssh import SshEngine
 from holdfast.engines.ssh.keys import new_key, public_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
@@ -227,6 +226,7 @@ async def test_only_a_whole_metadata_value_expands_to_several_users(
     [
         {"allowed_users": "admin-*"} | USERS,
         {"allowed_users": "ada,*"} | USERS,
+        {"allowed_user_key_lengths": {"dsa": 1024}} | USERS,
         {"allowed_extensions": "permit-pty,*"} | USERS,
         {"allowed_domains": "example.com,*", "allow_bare_domains": True} | HOSTS,
         {"allowed_users": "{{identity.entity.name}}"} | USERS,
@@ -239,22 +239,34 @@ async def test_only_a_whole_metadata_value_expands_to_several_users(
         {"allowed_users": "admin-*", "key_type": "otp", "default_user": "ada"},
     ],
 )
-async def test_a_pattern_that_can_never_match_is_rejected_and_a_stored_one_is_reported(
+async def test_a_pattern_that_can_never_match_is_reported_and_can_be_forbidden(
     role: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(ca_role, "check_patterns", lambda _: None)
-        earlier_release.setattr(otp, "check_otp_patterns", lambda _: None)
-        node = await ssh(role)
+    node = await ssh(role)
+    (warning,) = (await node.core.handle(node.request("update", "ssh/roles/r", role))).warnings
+    assert next(iter(role)) in warning
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
     with pytest.raises(InvalidArgument, match=next(iter(role))):
         await node.ask("update", "ssh/roles/new", role)
     findings = (await node.ask("read", "sys/diagnostics"))["findings"]
     assert [finding["path"] for finding in findings if finding["path"].startswith("ssh/")] == ["ssh/roles/r"]
 
 
-async def test_a_stored_wildcard_among_other_entries_allows_only_those_entries(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ca_role, "check_patterns", lambda _: None)
-    monkeypatch.setattr(otp, "check_otp_patterns", lambda _: None)
+async def test_sha_1_needs_upgraded_nodes_and_can_be_forbidden(monkeypatch: pytest.MonkeyPatch) -> None:
+    role = USERS | {"allowed_users": "ada", "default_user": "ada", "algorithm_signer": "ssh-rsa"}
+    node = await ssh(role)
+    await node.ask("delete", "ssh/config/ca")
+    await node.ask("update", "ssh/config/ca", {"key_bits": 2048})
+    assert base64.b64decode((await certificate(node)).public_bytes().split()[1])[:-260].endswith(b"\x07ssh-rsa")
+    await set_level(node, FeatureLevel.V0_3)
+    with pytest.raises(FailedPrecondition, match="ssh-rsa"):
+        await node.ask("update", "ssh/roles/new", role)
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    with pytest.raises(FailedPrecondition, match="SHA-1"):
+        await certificate(node)
+
+
+async def test_a_wildcard_among_other_entries_allows_only_those_entries() -> None:
     lists = {"allowed_users": "ada,*", "allowed_domains": "example.com,*", "allowed_extensions": "permit-pty,*"}
     node = await ssh(USERS | HOSTS | lists)
     await certificate(node, valid_principals="ada", extensions={"permit-pty": ""})

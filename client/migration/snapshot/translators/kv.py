@@ -4,10 +4,11 @@ Version 2 stores protobuf messages under the mount's `backend_aware_uuid`:
 
     config              1 max_versions, 2 cas_required, 3 delete_version_after
     metadata/<name>     1 path, 2 versions, 4 oldest version, 5 created, 6 updated, 7 to 9 as in config,
-                        10 custom metadata; a version has 1 created, 2 deleted, 3 destroyed
+                        10 custom metadata, 11 last actor; a version has 1 created, 2 deleted, 3 destroyed,
+                        4 creating actor, 5 deleting actor
     versions/<hash>     1 the data as JSON
 
-The other fields record who made a change, or count metadata updates. None of them restricts access.
+The other fields count metadata updates, or are OpenBao's. None of them restricts access.
 """
 
 from __future__ import annotations
@@ -21,11 +22,13 @@ from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import parse_json
 from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Scope, Step
 
-VERSIONS_MAX = 1000
+VERSIONS_MAX = 10_000
 """The most versions that Holdfast retains of one secret."""
 
+_VERSIONS_PER_REQUEST = 1000
 _KIND = "kv secret"
 _IMPORT_PATH = "import-snapshot"
+_ACTOR_FIELDS = ("actor", "operation", "entity_id", "client_id")
 
 
 def translate(scope: Scope) -> Iterator[Step]:
@@ -58,16 +61,6 @@ class _Settings(NamedTuple):
     @classmethod
     def read(cls, message: Message, first: int) -> _Settings:
         return cls(message.integer(first), message.flag(first + 1), message.message(first + 2).integer(1))
-
-    def limit(self, mount: _Settings) -> _Settings:
-        """Return the secret's settings as Vault applies them, because Holdfast always prefers the secret's own.
-
-        Vault uses the higher `max_versions` and the shorter `delete_version_after`, which a mount disables with -1.
-        """
-        after_s = self.delete_version_after_s
-        if after_s and mount.delete_version_after_s:
-            after_s = max(min(after_s, mount.delete_version_after_s), 0)
-        return _Settings(self.max_versions and max(self.max_versions, mount.max_versions), self.cas_required, after_s)
 
 
 class _Version(NamedTuple):
@@ -111,7 +104,8 @@ class _VersionedMount:
             path = metadata.string(1)
             with self._scope.translating(_KIND, path):
                 versions = self._list_versions(path, metadata)
-                if sum(self._records.size(version.data_name) for version in versions) > BATCH_BYTES_MAX:
+                size = sum(self._records.size(version.data_name) for version in versions)
+                if size > BATCH_BYTES_MAX or len(versions) > _VERSIONS_PER_REQUEST:
                     self._large.append(name)
                 else:
                     history = [self._read_version(path, version) for version in versions]
@@ -137,26 +131,26 @@ class _VersionedMount:
             reason = f"Holdfast retains at most {VERSIONS_MAX:,} versions"
             self._scope.leave_out(_KIND, f"{path} (the {excess:,} oldest versions)", reason)
             oldest = metadata.integer(3) - VERSIONS_MAX + 1
-        stored = _Settings.read(metadata, 7)
-        settings = stored.limit(self._defaults)
-        if settings != stored:
-            text = "imported with the mount's max_versions or delete_version_after, which Vault applies to this secret"
-            self._scope.note("kv setting", path, text)
+        settings = _Settings.read(metadata, 7)
+        if settings.delete_version_after_s and self._defaults.delete_version_after_s < 0:
+            self._scope.note("kv setting", path, "imported without delete_version_after, which the mount disables")
+            settings = settings._replace(delete_version_after_s=0)
         return _without_defaults(
             path=path,
             created_time=_format_time(metadata, 5),
             updated_time=_format_time(metadata, 6),
             oldest_version=oldest,
             custom_metadata=metadata.string_map(10),
+            last_updated_by=_read_actor(metadata, 11),
             **self._convert_settings(path, settings),
         )
 
     def _convert_settings(self, name: str, settings: _Settings) -> dict[str, Any]:
         if settings.max_versions > VERSIONS_MAX:
-            text = f"max_versions was lowered from {settings.max_versions:,} to Holdfast's limit of {VERSIONS_MAX:,}"
+            text = f"max_versions is {settings.max_versions:,}, but Holdfast retains at most {VERSIONS_MAX:,} versions"
             self._scope.note("kv setting", name, text)
         return _without_defaults(
-            max_versions=min(settings.max_versions, VERSIONS_MAX),
+            max_versions=settings.max_versions,
             cas_required=settings.cas_required,
             delete_version_after=max(settings.delete_version_after_s, 0),
         )
@@ -164,7 +158,11 @@ class _VersionedMount:
     def _read_version(self, path: str, version: _Version) -> dict[str, Any]:
         number, metadata, data_name = version
         entry = _without_defaults(
-            version=number, created_time=_format_time(metadata, 1), deletion_time=_format_time(metadata, 2)
+            version=number,
+            created_time=_format_time(metadata, 1),
+            deletion_time=_format_time(metadata, 2),
+            created_by=_read_actor(metadata, 4),
+            deleted_by=_read_actor(metadata, 5),
         )
         if not metadata.flag(3):
             if data_name in self._records:
@@ -183,6 +181,15 @@ class _VersionedMount:
             digest = hashlib.sha256(self._salt + f"{path}|{number}".encode()).hexdigest()
             versions.append(_Version(number, stored[number], f"versions/{digest[:3]}/{digest[3:]}"))
         return versions
+
+
+def _read_actor(message: Message, number: int) -> dict[str, Any]:
+    """Return who made a change. OpenBao has integers in some of these fields."""
+    try:
+        actor = message.message(number)
+        return _without_defaults(**{name: actor.string(field) for field, name in enumerate(_ACTOR_FIELDS, 1)})
+    except MalformedRecord:
+        return {}
 
 
 def _format_time(message: Message, number: int) -> str | None:

@@ -1,7 +1,3 @@
-- requests: [GET auth/token/lookup-self]
-  fields: [data.id, data.display_name, data.path]
-  difference: These values describe the root token of the server that responds.
-  reason: The tests use a development server's root token for Vault.
 - requests: [POST auth/token/tidy]
   fields: [status]
   difference: Tidying returns its result with status 200 instead of 202.

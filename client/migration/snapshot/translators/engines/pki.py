@@ -32,11 +32,14 @@ _SIGNATURE_ALGORITHMS = {
 }
 """The names of Go's x509.SignatureAlgorithm values. For an obsolete algorithm, the key's default is used."""
 
-_UNUSED_TIDY_SETTINGS = """
-    min_startup_backoff_duration max_startup_backoff_duration pause_duration issuer_safety_buffer tidy_expired_issuers
-    tidy_revoked_cert_issuer_associations tidy_move_legacy_ca_bundle tidy_revocation_queue tidy_cert_metadata
-    tidy_cross_cluster_revoked_certs tidy_cmpv2_nonce_store revocation_queue_safety_buffer tidy_invalid_certs page_size
-    maintain_stored_certificate_counts publish_stored_certificate_count_metrics
+_TIDY_FLAGS = """
+    enabled tidy_cert_store tidy_revoked_certs tidy_acme tidy_expired_issuers tidy_revoked_cert_issuer_associations
+    tidy_move_legacy_ca_bundle tidy_revocation_queue tidy_cert_metadata tidy_cross_cluster_revoked_certs
+    tidy_cmpv2_nonce_store maintain_stored_certificate_counts publish_stored_certificate_count_metrics
+""".split()  # noqa: SIM905
+_TIDY_DURATIONS = """
+    interval_duration safety_buffer acme_account_safety_buffer issuer_safety_buffer revocation_queue_safety_buffer
+    min_startup_backoff_duration max_startup_backoff_duration
 """.split()  # noqa: SIM905
 
 
@@ -126,8 +129,8 @@ def _convert_cluster(config: Fields) -> dict[str, Any]:
 
 
 def _convert_auto_tidy(config: Fields) -> dict[str, Any]:
-    config.copy("enabled", "tidy_cert_store", "tidy_revoked_certs", "tidy_acme").ignore(*_UNUSED_TIDY_SETTINGS)
-    config.seconds("interval_duration", "safety_buffer", "acme_account_safety_buffer")
+    config.copy(*_TIDY_FLAGS).seconds(*_TIDY_DURATIONS).convert("{}ns".format, "pause_duration")
+    config.ignore("tidy_invalid_certs", "page_size")  # OpenBao's
     revoked_s = to_seconds(config.take("revoked_safety_buffer", 0))  # OpenBao's separate buffer for CRL entries
     config.parameters["safety_buffer"] = max(config.parameters.get("safety_buffer", 0), revoked_s)
     return {name: value for name, value in config.finish().items() if value}

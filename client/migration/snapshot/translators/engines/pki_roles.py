@@ -19,11 +19,7 @@ _FLAGS = """
 _COPIED = """
     key_type key_bits signature_bits country locality province street_address postal_code cn_validations not_after
     allowed_other_sans allowed_serial_numbers allowed_user_ids allowed_uri_sans policy_identifiers ext_key_usage_oids
-    serial_number_source
 """.split()  # noqa: SIM905
-
-_NOT_BEFORE_S = 30
-"""The backdating that Vault applies if a role's not_before_duration is 0."""
 
 
 def convert_role(role: Fields) -> dict[str, Any]:
@@ -40,7 +36,8 @@ def convert_role(role: Fields) -> dict[str, Any]:
     for name, oldest in (("ttl", "lease"), ("max_ttl", "lease_max")):
         old, older = role.take(name, ""), role.take(oldest, "")
         parameters[name] = to_seconds(role.take(f"{name}_duration", 0)) or parse_duration(old or older)
-    parameters["not_before_duration"] = to_seconds(role.take("not_before_duration", 0)) or _NOT_BEFORE_S
+    parameters["not_before_duration"] = to_seconds(role.take("not_before_duration", 0))
+    parameters["serial_number_source"] = role.take("serial_number_source", "")
     for name in ("not_before_bound", "not_after_bound"):
         if role.take(name, "") not in ("", "permit"):
             raise Unsupported(f"Holdfast cannot enforce OpenBao's {name}")

@@ -32,7 +32,9 @@ def translate(scope: Scope) -> Iterator[Step]:
     with scope.translating(_CA, "config/ca"):
         private_key, default_issuer = _read_ca(scope)
         if private_key:
-            yield scope.step(_CA, "config/ca", "import/ca", {"private_key": private_key})
+            yield scope.step(
+                _CA, "config/ca", "import/ca", {"private_key": private_key, "public_key": _read_public_key(scope)}
+            )
     yield from translate_roles(scope, _ROLE, "roles", "roles", partial(_convert_role, default_issuer))
     with scope.translating("ssh configuration", "config/zeroaddress"):
         names = (scope.records.optional_json("config/zeroaddress") or {}).get("roles") or ()
@@ -59,13 +61,19 @@ def _read_ca(scope: Scope) -> tuple[str, tuple[str, ...]]:
     return private_key, references
 
 
+def _read_public_key(scope: Scope) -> str:
+    """Return the CA's public key as it was written. Early versions store the text itself under another name."""
+    records = scope.records.peek
+    if stored := records.optional_json("config/ca_public_key"):
+        return str(stored.get("key", ""))
+    return records.read("public_key").decode(errors="replace") if "public_key" in records else ""
+
+
 def _convert_role(default_issuer: tuple[str, ...], role: Fields) -> dict[str, Any]:
     if role.take("key_type") not in ("ca", "otp"):
         raise Unsupported("dynamic SSH keys are not supported: use a role with key_type ca or otp")
     if role.take("issuer_ref", "") not in ("", "default", *default_issuer):
         raise Unsupported("the role does not use the mount's default CA, which is the only one that is imported")
-    if role.take("algorithm_signer") == "ssh-rsa":
-        raise Unsupported("Holdfast does not sign with SHA-1: set algorithm_signer to rsa-sha2-256")
     role.copy_if_set(*_COPIED).convert(parse_duration, "ttl", "max_ttl")
     lengths = role.take("allowed_user_key_types_lengths") or role.take("allowed_user_key_lengths", {})
     not_before_s = to_seconds(role.take("not_before_duration", 0))

@@ -1,0 +1,119 @@
+"""Who wrote and deleted a secret's versions, as Vault's metadata reports it. Recorded only in Vault mode.
+
+`Secret.attribution` holds the encoded record, so that reading a secret's data does not parse it.
+"""
+
+from __future__ import annotations
+
+import base64
+import functools
+import hashlib
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import HandlerContext
+from holdfast.engines.kv.secret import Secret
+
+
+class Actor(msgspec.Struct, frozen=True, array_like=True):
+    """A caller and its operation. The attributes have the names of Vault's fields."""
+
+    actor: str
+    operation: str
+    entity_id: str
+    client_id: str
+
+
+class _Record(msgspec.Struct, array_like=True):
+    """Each distinct actor, and indexes into that list: of the last change, and by version number."""
+
+    actors: list[Actor] = []
+    last: int | None = None
+    created: dict[int, int] = {}
+    deleted: dict[int, int] = {}
+
+    def index(self, actor: Actor) -> int:
+        if actor not in self.actors:
+            self.actors.append(actor)
+        return self.actors.index(actor)
+
+
+_DECODER = msgspec.msgpack.Decoder(_Record)
+_UNUSED_MAX = 4
+"""How many more actors than entries a record may have before the unused ones are removed."""
+
+
+def attributed(
+    ctx: HandlerContext, secret: Secret, operation: str, *, created: int = 0, deleted: Iterable[int] = ()
+) -> Secret:
+    """Return a changed secret with the caller as its last author, and as that of the given versions."""
+    if not ctx.vault_mode:
+        return secret
+    caller = ctx.caller
+    client_id = caller.entity_id or _client_id(caller.token_policies, caller.scope.id or "root")
+    actor = Actor(caller.display_name, operation, caller.entity_id, client_id)
+    return with_actors(secret, actor, {created: actor} if created else {}, dict.fromkeys(deleted, actor))
+
+
+def with_actors(
+    secret: Secret, last: Actor | None, created: Mapping[int, Actor], deleted: Mapping[int, Actor]
+) -> Secret:
+    """Return the secret with these actors added, and without those of versions that it no longer has."""
+    record = _decode(secret)
+    record.last = None if last is None else record.index(last)
+    for stored, added in ((record.created, created), (record.deleted, deleted)):
+        for number, actor in added.items():
+            stored[number] = record.index(actor)
+        for number in stored.keys() - secret.versions.keys():
+            del stored[number]
+    if len(record.actors) > len(record.created) + len(record.deleted) + _UNUSED_MAX:
+        record = _without_unused_actors(record)
+    return msgspec.structs.replace(secret, attribution=msgspec.msgpack.encode(record))
+
+
+def add_to_metadata(metadata: dict[str, Any], secret: Secret) -> dict[str, Any]:
+    """Add Vault's fields to the response to a metadata read. They are null for changes that were not recorded."""
+    record = _decode(secret)
+
+    def describe(index: int | None) -> dict[str, str] | None:
+        if index is None:
+            return None
+        return {name: value for name, value in msgspec.structs.asdict(record.actors[index]).items() if value}
+
+    for number, version in secret.versions.items():
+        metadata["versions"][str(number)] |= {
+            "created_by": describe(record.created.get(number)),
+            "deleted_by": describe(record.deleted.get(number) if version.deletion else None),
+        }
+    return metadata | {"last_updated_by": describe(record.last)}
+
+
+def without_deletions(secret: Secret, numbers: Iterable[int]) -> Secret:
+    """Return the secret without the record of who deleted these versions."""
+    if not secret.attribution:
+        return secret
+    record = _decode(secret)
+    for number in numbers:
+        record.deleted.pop(number, None)
+    return msgspec.structs.replace(secret, attribution=msgspec.msgpack.encode(record))
+
+
+def _decode(secret: Secret) -> _Record:
+    return _DECODER.decode(secret.attribution) if secret.attribution else _Record()
+
+
+def _without_unused_actors(old: _Record) -> _Record:
+    new = _Record()
+    new.last = None if old.last is None else new.index(old.actors[old.last])
+    new.created = {number: new.index(old.actors[index]) for number, index in old.created.items()}
+    new.deleted = {number: new.index(old.actors[index]) for number, index in old.deleted.items()}
+    return new
+
+
+@functools.lru_cache(maxsize=256)
+def _client_id(policies: tuple[str, ...], namespace_id: str) -> str:
+    """Return the ID that Vault gives to all tokens that have these policies and no entity."""
+    text = "\x7f".join(sorted(policies)) + f"\0{namespace_id}"
+    return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()

@@ -1,0 +1,4 @@
+mount: cubbyhole
+objects:
+  sample:
+    base: {Key: Value}

@@ -1,0 +1,10 @@
+mount: kv-v2
+objects:
+  config:
+    values: {max_versions: 5000, cas_required: false}
+  data/sample:
+    base: {data: {Key: Value}}
+    values: {options: {}}
+  metadata/sample:
+    base: {cas_required: false}
+    values: {max_versions: 5000, cas_required: true}

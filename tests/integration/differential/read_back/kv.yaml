@@ -1,0 +1,4 @@
+mount: kv
+objects:
+  sample:
+    base: {Key: Value}

@@ -1,0 +1,122 @@
+"""What Vault mode changes in the PKI, SSH and KV engines, in both modes."""
+
+import base64
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.pki_node import parsed
+from support.pki_samples import request
+
+from holdfast.engines.kv import secret
+from holdfast.engines.pki import PkiEngine
+from holdfast.engines.ssh import SshEngine, keys
+from holdfast.proto.errors import InvalidArgument, NotFound
+
+pytestmark = pytest.mark.parametrize("mode", [False, True], ids=["off", "on"])
+
+
+class VaultClient:
+    """Sends requests as Vault's API does."""
+
+    def __init__(self, node: CoreNode) -> None:
+        self.node = node
+
+    async def send(self, operation: str, path: str, /, **data: Any) -> Any:
+        return await self.node.core.handle(self.node.request(operation, path, data, lenient=True))
+
+    async def write(self, path: str, /, **data: Any) -> Any:
+        return (await self.send("update", path, **data)).data
+
+    async def read(self, path: str) -> Any:
+        return (await self.send("read", path)).data
+
+
+async def mount(kind: str, *, mode: bool) -> VaultClient:
+    api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine()]).bootstrap())
+    if mode:
+        await api.write("sys/config/vault-mode", enabled=True)
+    await api.write("sys/mounts/m", type=kind)
+    if kind == "pki":
+        await api.write("m/root/generate/internal", common_name="Root", key_type="ec", issuer_name="root")
+    return api
+
+
+async def test_certificate_contents(mode: bool) -> None:
+    api = await mount("pki", mode=mode)
+    verbatim = parsed(await api.write("m/sign-verbatim", csr=request("a.test"), ttl="1h", signature_bits=512))
+    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == mode
+    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if mode else "sha512")
+    await api.write("m/roles/r", allow_any_name=True, key_type="ec", allowed_other_sans="*", not_before_duration=0)
+    signed = parsed(await api.write("m/sign/r", csr=request("a.test"), ttl="1h", other_sans="1.2.3;UTF8:other"))
+    assert (b"other" in signed.tbs_certificate_bytes) == mode
+    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if mode else 3600)
+
+
+async def test_role_defaults(mode: bool) -> None:
+    api = await mount("pki", mode=mode)
+    await api.write("m/roles/r", serial_number_source="json")
+    role = await api.write("m/roles/r", cn_validations=[], issuer_ref="later")
+    expected = (["email", "hostname"], 256, "json-csr") if mode else ([], 0, "json")
+    assert (role["cn_validations"], role["signature_bits"], role["serial_number_source"]) == expected
+
+
+async def test_issuer_responses(mode: bool) -> None:
+    api = await mount("pki", mode=mode)
+    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == ("ECDSAWithSHA256" if mode else "")
+    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == mode
+    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == mode
+    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == mode
+    for path in ("issuer/absent/pem", "key/absent"):
+        with pytest.raises(InvalidArgument if mode else NotFound, match="unable to find PKI"):
+            await api.read(f"m/{path}")
+    assert (await api.send("patch", "m/issuer/root", usage="crl-signing")).data["issuer_name"] == "root"
+    assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if mode else "root")
+
+
+async def test_ssh_public_key(mode: bool) -> None:
+    api, private = await mount("ssh", mode=mode), keys.new_key("ed25519", 0)
+    written = f"{keys.public_of(private)} ca@example.test\n"
+    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == mode
+    assert (await api.read("m/config/ca"))["public_key"] == written
+    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == mode
+    await api.send("delete", "m/config/ca")
+    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == mode
+
+
+async def test_ssh_default_signature(mode: bool) -> None:
+    api = await mount("ssh", mode=mode)
+    await api.write("m/config/ca", key_bits=2048)
+    await api.write("m/roles/r", key_type="ca", allow_user_certificates=True, allow_empty_principals=True)
+    signed = base64.b64decode((await api.write("m/issue/r", key_type="ed25519"))["signed_key"].split()[1])
+    assert (b"rsa-sha2-256" if mode else b"rsa-sha2-512") in signed
+
+
+async def test_kv_refresh_interval(mode: bool) -> None:
+    api = await mount("kv", mode=mode)
+    await api.write("m/a", key="value")
+    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if mode else 0)
+
+
+async def test_kv_settings_and_authors(mode: bool) -> None:
+    api = await mount("kv-v2", mode=mode)
+    await api.write("m/config", max_versions=3, delete_version_after="1h")
+    await api.write("m/metadata/a", max_versions=1, delete_version_after="48h")
+    for number in range(20):
+        token = await api.node.token_by("auth/token/create", {"display_name": f"n{number}"})
+        await api.node.ask("update", "m/data/a", {"data": {"key": number}}, token=token)
+    versions = (await api.read("m/metadata/a"))["versions"]
+    authors = [version.get("created_by", {}).get("actor") for version in versions.values()]
+    assert authors == (["token-n17", "token-n18", "token-n19"] if mode else [None])
+    api.node.time += 7200
+    assert ((await api.read("m/data/a"))["data"] is None) == mode
+
+
+async def test_kv_retains_no_more_than_the_limit(mode: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    api = await mount("kv-v2", mode=mode)
+    assert "at most 10,000" in (await api.send("update", "m/config", max_versions=50_000)).warnings[0]
+    assert (await api.read("m/config"))["max_versions"] == 50_000
+    monkeypatch.setattr(secret, "MAX_VERSIONS_LIMIT", 2)
+    for number in range(3):
+        await api.write("m/data/a", data={"key": number})
+    assert list((await api.read("m/metadata/a"))["versions"]) == ["2", "3"]
