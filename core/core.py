@@ -293,6 +293,7 @@ class Core:
         self.on_forget: Callable[[], None] = lambda: None
         """Called when the caches are cleared, so that worker processes clear theirs."""
         self._rate_limiter = rate_limiter
+        self._methods = methods
         self._lease_quotas = lease_quotas
         self._in_flight = 0
         self._alarms = Alarms()
@@ -478,7 +479,7 @@ class Core:
             engine="kv",
             created=rfc3339(now),
             options={"version": "2"},
-            description="versioned secrets",
+            description="key/value secret storage",
             random_bytes=self._runtime.random_bytes,
         )
         kv = msgspec.structs.replace(kv, unused=replaceable)
@@ -805,7 +806,7 @@ class Core:
         txn = call.begun = self._committer.transaction()
         if self._rate_limiter is None or call.request.forwarded_by or call.request.counted:
             return
-        refused = await self._rate_limiter.admit(call.request, txn)
+        refused = await self._rate_limiter.admit(call.request, txn, methods=self._methods)
         if refused is None:
             return
         if refused.audit:

@@ -1,12 +1,14 @@
-"""`sys/config/cors` and `sys/config/auditing/request-headers`: the HTTP settings that all nodes share.
+"""`sys/config/cors`, `sys/config/auditing/request-headers` and `sys/config/ui/headers`: the shared HTTP settings.
 
-Both are in one record, which the gateways consult for every request (`Inspector.get_http_settings`).
+They are in one record, which the gateways consult for every request (`Inspector.get_http_settings`).
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
 
 import msgspec
 
@@ -14,13 +16,13 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, records
 from holdfast.core.plugin.fields import Boolean, Texts
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.feature_level import FeatureLevel
 
 _PREFIX, _NAME = ROOT.shared("http"), "settings"
 SETTINGS_PATH = f"{_PREFIX}/{_NAME}"
 
-AUDITED_HEADERS_MAX = 64
+AUDITED_HEADERS_MAX = UI_HEADERS_MAX = 64
 
 STANDARD_CORS_HEADERS = (
     "Content-Type",
@@ -48,6 +50,10 @@ _CREDENTIAL_HEADERS = frozenset(
     )
 )
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]{1,128}")
+_HEADER_VALUE = re.compile(r"[!-~](?:[ -~]{0,4094}[!-~])?")
+_FRAMING_HEADERS = re.compile(
+    "connection|content-(?:encoding|length)|keep-alive|proxy-connection|te|transfer-encoding|upgrade"
+)
 _ORIGIN = re.compile(r"[!-~]{1,512}")
 
 
@@ -62,6 +68,8 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True):
     allowed_origins: tuple[str, ...] = ()
     allowed_headers: tuple[str, ...] = ()
     audited_headers: dict[str, bool] = {}
+    ui_headers: dict[str, tuple[str, ...]] = {}
+    """The values of the headers that are added to the web UI's responses, by lower-case name."""
 
 
 DEFAULT_SETTINGS = HttpSettings()
@@ -76,7 +84,9 @@ def http_settings_mounts() -> Sequence[SystemMount]:
     """Return the system mounts, which exist only in the root namespace."""
     cors = Paths("cors", _CORS.help, (_CORS,), sole_routes=("",))
     headers = Paths("audited-headers", _HEADERS.help, (_HEADERS, _HEADER), sole_routes=("", "{header}"))
+    ui = Paths("ui-headers", _UI_HEADERS.help, (_UI_HEADERS, _UI_HEADER), sole_routes=("", "{header}"))
     return [
+        SystemMount("sys/config/ui/headers/", ui, _PREFIX),
         SystemMount("sys/config/cors/", cors, _PREFIX),
         SystemMount("sys/config/auditing/request-headers/", headers, _PREFIX),
     ]
@@ -154,6 +164,80 @@ async def _remove_header(ctx: HandlerContext, view: StorageView) -> Response:
         await _update(view, audited_headers=audited)
     return Response()
 
+
+async def _list_ui_headers(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    if not (headers := (await _load(view)).ui_headers):
+        raise NotFound("the web UI has no custom headers")
+    return Response(data={"keys": ["-".join(map(str.capitalize, name.split("-"))) for name in sorted(headers)]})
+
+
+async def _read_ui_header(ctx: HandlerContext, view: StorageView) -> Response:
+    values = (await _load(view)).ui_headers.get(ctx.fields["header"].lower())
+    if values is None:
+        raise NotFound("the web UI has no such custom header")
+    return Response(data={"values": list(values)} if ctx.data["multivalue"] else {"value": values[0]})
+
+
+async def _set_ui_header(ctx: HandlerContext, view: StorageView) -> Response:
+    (await view.feature_level()).require(FeatureLevel.V0_4, "a custom header for the web UI")
+    name, values = ctx.fields["header"].lower(), ctx.data["values"]
+    if name.startswith("x-vault-"):
+        raise InvalidArgument("X-Vault headers cannot be set: choose another name", field="header")
+    if not _HEADER_NAME.fullmatch(name) or _FRAMING_HEADERS.fullmatch(name):
+        raise InvalidArgument("the path must end with the name of a header that HTTP does not manage", field="header")
+    if not values or not all(map(_HEADER_VALUE.fullmatch, values)):
+        raise InvalidArgument("header and values must be specified, in printable ASCII", field="values")
+    headers = (await _load(view)).ui_headers | {name: values}
+    if len(headers) > UI_HEADERS_MAX:
+        raise FailedPrecondition(f"the limit of {UI_HEADERS_MAX} custom headers is reached: remove one first")
+    await _update(view, ui_headers=headers)
+    return Response(warnings=("a sealed node cannot read custom headers, and serves the web UI without them",))
+
+
+async def _remove_ui_header(ctx: HandlerContext, view: StorageView) -> Response:
+    headers = dict((await _load(view)).ui_headers)
+    if headers.pop(ctx.fields["header"].lower(), None) is not None:
+        await _update(view, ui_headers=headers)
+    return Response()
+
+
+@dataclass(frozen=True, kw_only=True)
+class _HeaderValues(Texts):
+    """A list of strings. A single string is one value, because header values contain commas."""
+
+    def read(self, value: Any, name: str) -> Any:
+        return super().read([value] if isinstance(value, str) else value, name)
+
+
+_UI_HEADERS = PathSpec(
+    "",
+    {Operation.LIST: OperationSpec(_list_ui_headers, "List the custom headers.")},
+    "The headers that are added to the web UI's responses.",
+    sudo=True,
+)
+
+_UI_HEADER = PathSpec(
+    "{header}",
+    {
+        Operation.READ: OperationSpec(
+            _read_ui_header,
+            "Read a custom header.",
+            {"multivalue": Boolean("Return all values instead of the first.", default=False)},
+        ),
+        Operation.UPDATE: OperationSpec(
+            _set_ui_header,
+            "Set a custom header.",
+            {
+                "values": _HeaderValues("Values of the header.", count_max=16, distinct=False),
+                "multivalue": Boolean("Applies only to reads."),
+            },
+        ),
+        Operation.DELETE: OperationSpec(_remove_ui_header, "Remove a custom header."),
+    },
+    "A header of the web UI. It does not replace one of the UI's own; a Content-Security-Policy applies in addition.",
+    captures={"header": "Name of the response header, in any case."},
+    sudo=True,
+)
 
 _CORS = PathSpec(
     "",

@@ -21,7 +21,7 @@ from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.http.sockets import bind_tcp, bind_unix
 from holdfast.gateways.listener_rules import PUBLIC_METRICS_KEY, TIMEOUT_KEY, apply_rules, is_grpc
 from holdfast.gateways.login_page import is_login_page, serve_login_page
-from holdfast.gateways.ui.gateway import is_ui_request
+from holdfast.gateways.ui.gateway import is_ui_request, with_custom_headers
 from holdfast.gateways.vault.cors import serve_with_cors
 
 FLUSH_S = 0.5
@@ -111,7 +111,7 @@ class Gateways:
             await self._azure(scope, receive, send)
             return
         if self._ui is not None and is_ui_request(scope):
-            await self._ui(scope, receive, send)
+            await self._ui(scope, receive, with_custom_headers(send, settings.ui_headers))
             return
         await send_error(send, 404, "nothing is served here: Vault's API is below /v1/")
 

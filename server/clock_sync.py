@@ -60,6 +60,8 @@ class ClockSync(Collector):
         self._reports: dict[str, tuple[float, float]] = {}
         """On the leader: each follower's latest skew, and when it arrived."""
         self._warned = False
+        self.round_trip_ms = 0
+        """How long the last reading of the leader's clock took; 0 on the leader."""
         calls.serve(CALL, self._serve)
         consensus.on_role_change(lambda _status: self._role_changed())
 
@@ -128,6 +130,7 @@ class ClockSync(Collector):
             return RETRY_S if self._measured != leader_id else EVERY_S
         if self._consensus.leader_id() == leader_id:
             self._clock.observe(reading.time_s, sent_s=sent_s, received_s=self._monotonic())
+            self.round_trip_ms = round((self._monotonic() - sent_s) * 1000)
             self._measured = leader_id
             self._settle(leader_id)
             self._log_skew(leader_id)
@@ -150,7 +153,7 @@ class ClockSync(Collector):
         self._reports.clear()
         if self._consensus.leads():
             self._clock.set_offset(None)
-            self._measured = self._node_id
+            self._measured, self.round_trip_ms = self._node_id, 0
             self._settle(self._node_id)
 
     def _log_skew(self, leader_id: str) -> None:

@@ -565,6 +565,7 @@ class Node:
             performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
             drill=self._replication.in_drill(),
             clock_skew_ms=self._clock_sync.skew_ms(self._config.node_id),
+            round_trip_ms=self._clock_sync.round_trip_ms,
         )
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form

@@ -89,6 +89,14 @@ class ApproleMethod:
         """Report policies that no login can get."""
         return ROLES.diagnose(view)
 
+    async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
+        """Return the name of the role that has a login's role ID."""
+        hashed = await hashes(view)
+        for role_id in _as_typed(ctx.data.get("role_id", "")):
+            if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
+                return role_match[0]
+        return ""
+
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the role's current parameters."""
         name = metadata.get("role_name", "")

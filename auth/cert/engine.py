@@ -7,6 +7,7 @@ crls/, revoked/   CRLs (`crls.py`)
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Annotated, Any
@@ -90,6 +91,23 @@ class CertMethod:
             lists.import_path(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the connection's client certificate."),
         )
+
+    async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
+        """Return the role that a login names, or the first that trusts its certificate. Revocation is not checked."""
+        if name := ctx.data.get("name"):
+            return str(name)
+        try:
+            presented = _client_certificate(ctx)
+        except LoginRejected:
+            return ""
+        for name in await _ROLES.names(view, TRIED_MAX):
+            if (role := await _ROLES.load(view, name)) is not None:
+                with contextlib.suppress(LoginRejected):
+                    check_network(ctx, role.params)
+                    bindings.check(role, presented)
+                    bindings.chain_to(bindings.read(role.certificate, "certificate"), presented, ctx.now)
+                    return name
+        return ""
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView

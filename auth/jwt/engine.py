@@ -176,6 +176,10 @@ class JwtMethod:
         async for finding in _ROLES.diagnose(view):
             yield finding
 
+    async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
+        """Return the role that a login names, or the default role."""
+        return str(ctx.data.get("role") or (await _config(view)).default_role)
+
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
         config = await _config(view)

@@ -150,7 +150,7 @@ class KeyManager:
         reserved: an upper bound on the number of encryptions under the active key term.
         """
         term = rotation.key_term(self._seal)
-        if reserved + self._block > policy.max_encryptions:
+        if reserved + self._block > policy.effective_max_encryptions:
             return "count"
         age_ms = self._runtime.now_ms() - term.installed_ms
         return "age" if policy.interval_s and term.installed_ms and age_ms > policy.interval_s * 1000 else ""

@@ -19,6 +19,9 @@ SHARED_PATH = "shared/core/key-policy"
 
 INTERVAL_S_MIN = 3600
 ENCRYPTIONS_MIN = 4 * BLOCK
+VAULT_ENCRYPTIONS_MAX = 3_865_470_566
+"""Vault's default and maximum. A policy may have it, but a key is rotated at ENCRYPTIONS_PER_TERM_MAX at the latest."""
+
 RATE_MAX = 1_000_000
 KEEP_TERMS_MAX = 900
 
@@ -39,12 +42,17 @@ class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     rate: int = 500
     keep_terms: int = 10
 
+    @property
+    def effective_max_encryptions(self) -> int:
+        """The number of encryptions before which the key is rotated."""
+        return min(self.max_encryptions, envelope.ENCRYPTIONS_PER_TERM_MAX)
 
-async def load(transaction: Transaction) -> KeyPolicy:
-    """Return the current key rotation policy. Raises Corruption."""
+
+async def load(transaction: Transaction, default: KeyPolicy | None = None) -> KeyPolicy:
+    """Return the current key rotation policy, or the default if none was stored. Raises Corruption."""
     stored = await transaction.get(SHARED_PATH) or await transaction.get(PATH)
     if stored is None:
-        return KeyPolicy()
+        return default or KeyPolicy()
     return decode_after_format(stored, KeyPolicy, "the key policy")
 
 
@@ -52,7 +60,9 @@ async def store(transaction: Transaction, policy: KeyPolicy) -> None:
     """Store a policy in the transaction. Raise InvalidArgument if a value is out of range."""
     if policy.interval_s and not INTERVAL_S_MIN <= policy.interval_s < 2**40:
         raise InvalidArgument("interval must be at least one hour, or 0 to disable rotation by age", field="interval")
-    _check(policy.max_encryptions, ENCRYPTIONS_MIN, envelope.ENCRYPTIONS_PER_TERM_MAX, "max_encryptions")
+    _check(policy.max_encryptions, ENCRYPTIONS_MIN, VAULT_ENCRYPTIONS_MAX, "max_encryptions")
+    if policy.max_encryptions > policy.effective_max_encryptions:  # earlier releases would apply it
+        (await transaction.feature_level()).require(FeatureLevel.V0_4, "a limit of over 2^31 encryptions")
     _check(policy.rate, 1, RATE_MAX, "rate")
     _check(policy.keep_terms, 1, KEEP_TERMS_MAX, "keep_terms")
     shared = await transaction.feature_level() >= FeatureLevel.V0_3

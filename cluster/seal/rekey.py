@@ -37,13 +37,28 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.share_set import make_share_set
 from holdfast.cluster.seal.shares import Shares
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, OutcomeUnknown, Unavailable
+from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import KEY_BYTES
 
 PATH = "cluster/ceremony/rekey"
+BACKUP_PATH = "cluster/ceremony/rekey-backup"
+
+PROTECTED_MS = 600_000
+"""How long a rekey that was started as in Vault needs its nonce to be cancelled."""
 
 _WHAT = "rekey"
 _BEGIN = "holdfast operator rekey -init"
 _ATTEMPTS_MAX = 5
+
+
+class ShareBackup(msgspec.Struct, frozen=True, kw_only=True):
+    """A set of key shares, each encrypted to the OpenPGP key whose fingerprint has the same position."""
+
+    nonce: str
+    set_id: str
+    fingerprints: tuple[str, ...]
+    texts: tuple[str, ...]
 
 
 class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -64,6 +79,10 @@ class RekeyRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     verification_nonce: str = ""
     replaces: str = ""
     rotate_root_key: bool = False
+    backup: bool = False
+    """Whether the new shares are stored. Like the next fields, it is set only at feature level 3."""
+    pending_backup: ShareBackup | None = None
+    protected_until_ms: int = 0
 
     def __repr__(self) -> str:
         return f"<RekeyRecord pending={bool(self.pending)}>"
@@ -93,6 +112,7 @@ class RekeyStatus(msgspec.Struct, frozen=True, kw_only=True):
     complete: bool = False
     rotate_root_key: bool = False
     sealed_nodes: tuple[str, ...] = ()
+    backup: bool = False
 
 
 class NewShares(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,6 +129,7 @@ class NewShares(msgspec.Struct, frozen=True, kw_only=True):
     in_force: str
     verification_nonce: str = ""
     fingerprints: tuple[str, ...] = ()
+    backup: bool = False
 
     def __repr__(self) -> str:
         return f"<NewShares {len(self.texts)}, set {self.set_id}, active: {self.in_force}>"
@@ -144,9 +165,19 @@ class Rekey:
         return self._status(await self._store.open())
 
     async def init(
-        self, *, shares: int, threshold: int, verify: bool, recipients: Recipients | None, rotate_root_key: bool = False
+        self,
+        *,
+        shares: int,
+        threshold: int,
+        verify: bool,
+        recipients: Recipients | None,
+        rotate_root_key: bool = False,
+        backup: bool = False,
+        protected: bool = False,
     ) -> RekeyStatus:
         """Start a rekey. 0 for `shares` and `threshold` selects the defaults, 5 and 3.
+
+        backup: store the new shares, if they are encrypted to recipients. protected: see `cancel`.
 
         Raises InvalidArgument; FailedPrecondition if a rekey is in progress or the root key cannot be rotated; or
         OutcomeUnknown, which the status resolves.
@@ -158,6 +189,8 @@ class Rekey:
                 raise already_in_progress(_WHAT, view.record.nonce)
             if rotate_root_key:
                 await self._rotation().check()
+            if backup or protected:
+                view.feature_level.require(FeatureLevel.V0_4, "a backup of key shares")
             record = RekeyRecord(
                 nonce=self._nonce(),
                 shares=shares,
@@ -165,6 +198,8 @@ class Rekey:
                 verify=verify or rotate_root_key,
                 recipients=recipients,
                 rotate_root_key=rotate_root_key,
+                backup=backup and recipients is not None,
+                protected_until_ms=self._runtime.now_ms() + PROTECTED_MS if protected else 0,
             )
             self._store.put(view, record)
             await self._commit(view)
@@ -217,21 +252,36 @@ class Rekey:
                 return self._status(view)
             return await self._activate(view, pending, pending.unwrap(share_key))
 
-    async def cancel(self, nonce: str = "") -> RekeyStatus:
+    async def cancel(self, nonce: str = "", *, needs_nonce: bool = False) -> RekeyStatus:
         """Cancel the rekey. The current shares stay valid, and any unverified new shares become void.
 
         A non-empty `nonce` must match. Raise FailedPrecondition if no rekey is in progress.
+        needs_nonce: a rekey that was started as `protected` requires the nonce for PROTECTED_MS.
         """
         async with self._lock:
             view = await self._store.open()
             record = _active_record(view)
-            if nonce:
+            if nonce or (needs_nonce and self._runtime.now_ms() < record.protected_until_ms):
                 check_nonce(nonce, record.nonce)
             self._store.delete(view)
             await self._commit(view)
             self.forget()
             view.record = None
             return self._status(view)
+
+    async def backup(self) -> ShareBackup | None:
+        """Return the backup of the current shares, if there is one."""
+        view = await self._store.open()
+        stored = await view.transaction.get(BACKUP_PATH)
+        backup = None if stored is None else decode_after_format(stored, ShareBackup, "the backup of the key shares")
+        return backup if backup is not None and backup.set_id == view.config.set_id.hex() else None
+
+    async def delete_backup(self) -> None:
+        """Delete the backup of the shares, if there is one."""
+        async with self._lock:
+            view = await self._store.open()
+            view.transaction.delete(BACKUP_PATH)
+            await self._commit(view)
 
     async def restart_verification(self) -> RekeyStatus:
         """Discard the submitted new shares and generate a new verification nonce. Raises FailedPrecondition."""
@@ -279,6 +329,10 @@ class Rekey:
         recipients = record.recipients
         texts = share_set.texts if recipients is None else recipients.encrypt(share_set.texts)
         pending_nonce = self._nonce() if record.verify else ""
+        backup = None
+        if record.backup and recipients is not None:
+            fingerprints = recipients.fingerprints()
+            backup = ShareBackup(nonce=record.nonce, set_id=config.set_id.hex(), fingerprints=fingerprints, texts=texts)
         for _ in range(_ATTEMPTS_MAX):
             if pending_nonce:
                 changed = msgspec.structs.replace(
@@ -286,10 +340,11 @@ class Rekey:
                     pending=encode_config(config),
                     verification_nonce=pending_nonce,
                     replaces=view.config.set_id.hex(),
+                    pending_backup=backup,
                 )
                 self._store.put(view, changed)
             else:
-                self._store.delete(view)
+                self._finish(view, backup)
             wait_s = None if deadline is None else deadline - asyncio.get_running_loop().time()
             if wait_s is not None and wait_s <= 0:
                 raise Unavailable(
@@ -314,7 +369,7 @@ class Rekey:
             raise Corruption("the new key shares unlock a different root key than this node holds: cancel the rekey")
         record, seen = view.record, view.seal_revision
         for _ in range(_ATTEMPTS_MAX):
-            self._store.delete(view)
+            self._finish(view, _active_record(view).pending_backup)
             more = None if rotation is None else await rotation.prepare(root_key)
             if await self._store.commit(view, seal=pending, more=more):
                 return RekeyStatus(
@@ -328,6 +383,12 @@ class Rekey:
             if view.record != record or view.seal_revision != seen:
                 break
         raise Conflict("the rekey was changed concurrently: check its status")
+
+    def _finish(self, view: CeremonyView[RekeyRecord], backup: ShareBackup | None) -> None:
+        """End the rekey in the transaction that activates its shares."""
+        self._store.delete(view)
+        if backup is not None:
+            view.transaction.put(BACKUP_PATH, encode_after_format(backup))
 
     def _rotation(self) -> RootRotation:
         if self._root_rotation is None:
@@ -353,6 +414,7 @@ class Rekey:
             threshold=record.threshold,
             progress=self._current.submitted(record.nonce),
             verify=record.verify,
+            backup=record.backup,
             rotate_root_key=record.rotate_root_key,
             verification_nonce=record.verification_nonce,
             verification_progress=self._new.submitted(record.verification_nonce) if record.pending else 0,
@@ -377,5 +439,6 @@ def _new_shares(record: RekeyRecord, made: Shares, texts: tuple[str, ...], in_fo
         threshold=made.threshold,
         in_force=in_force,
         verification_nonce=nonce,
+        backup=record.backup,
         fingerprints=() if record.recipients is None else record.recipients.fingerprints(),
     )

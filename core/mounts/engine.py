@@ -92,6 +92,8 @@ _PLUGIN_FIELDS = {
     "running_plugin_version": f"v{holdfast.__version__}+builtin",
     "running_sha256": "",
 }
+_BUILT_IN_HEADERS = {"system": "Accept", "identity": "Authorization"}
+"""The request header that a built-in mount reads: for the format of metrics, and for OIDC clients."""
 
 _MOVE = (Via("update remount", in_handler=True),)
 _DISABLE = {
@@ -253,7 +255,7 @@ class MountsEngine:
         method = self._plugins[mount.kind].get(mount.type)
         operations = [] if method is None else [spec for path in method.paths() for spec in path.operations.values()]
         if any(spec.alias is not None and spec.lockout for spec in operations):
-            if lockout != LockoutConfig():
+            if lockout != LockoutConfig(unset=lockout.unset):
                 (await view.feature_level()).require(FeatureLevel.V0_3, "user_lockout_config")
         elif lockout.disabled:
             return
@@ -369,10 +371,12 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     table = MountTable(await built_in_mounts(view, ctx.scope)) if path in BUILT_IN else await mount_table_in(view)
     mount = _get_mount(table, path)
     if settings:
-        config = mount_tuning.effective_settings(mount.config, ctx.longest_ttl_s, ctx.default_ttl_s)
-        config = _with_token_type(config, mount) if ctx.vault_api else config
+        config = mount_tuning.effective_settings(mount.config, ctx)
+        config = _vault_config(config, mount) if ctx.vault_api else config
         options = vault_options(mount, vault_mode=ctx.vault_mode) if ctx.vault_api else mount.options
-        return Response(data={"description": mount.description, "options": options or None, **config})
+        if options or not ctx.like_vault:
+            config["options"] = options or None
+        return Response(data={"description": mount.description, **config})
     return Response(data=describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode))
 
 
@@ -516,7 +520,7 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
         "accessor": mount.accessor,
         "description": mount.description,
         "options": mount.options or None,
-        "config": mount_tuning.to_response(mount.config),
+        "config": mount_tuning.to_response(mount.config, like_vault=vault_api and vault_mode),
         "created_time": mount.created,
         "local": mount.local,
     }
@@ -525,10 +529,14 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
         return entry | {name: value for name, value in {**flags, "type_alias": mount.alias}.items() if value}
     if mount.alias:
         entry |= {"type": mount.alias, "engine": mount.type}
-    config = _with_token_type(entry["config"], mount)
+    flags["seal_wrap"] |= mount.type == "system"
+    config = _vault_config(entry["config"], mount)
     options = vault_options(mount, vault_mode=vault_mode)
     return {**entry, **flags, **_PLUGIN_FIELDS, "options": options, "config": config}
 
 
-def _with_token_type(config: dict[str, Any], mount: Mount) -> dict[str, Any]:
+def _vault_config(config: dict[str, Any], mount: Mount) -> dict[str, Any]:
+    """Add the settings that Vault reports without their having been written."""
+    if header := _BUILT_IN_HEADERS.get(mount.type):
+        return {**config, "passthrough_request_headers": [header]}
     return {"token_type": "default-service", **config} if mount.kind is Kind.AUTH else config

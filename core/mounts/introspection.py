@@ -7,6 +7,7 @@ filtered. They consume no token use: the CLI looks up the mount before every `kv
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -61,6 +62,7 @@ class Introspection:
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths. They receive the whole storage tree, because they read policies and the mount table."""
         mount_filter = {"mount": Text("Describe only the mount at this path.")}
+        openapi = OperationSpec(self._openapi, "Read the OpenAPI document.", mount_filter)
         path = {"path": "A request path or a mount path."}
         return (
             PathSpec(
@@ -73,7 +75,7 @@ class Introspection:
             ),
             PathSpec(
                 "specs/openapi",
-                {Operation.READ: OperationSpec(self._openapi, "Read the OpenAPI document.", mount_filter)},
+                {Operation.READ: openapi, Operation.UPDATE: dataclasses.replace(openapi, reads=True)},
                 "The OpenAPI 3.1 document of the mounts that are visible to the token.",
                 tree=True,
                 every_token=True,
@@ -81,9 +83,11 @@ class Introspection:
             PathSpec(
                 "ui/mounts",
                 {Operation.READ: OperationSpec(self._list_mounts, "List the mounts that the token can see.")},
-                "The mounts that are visible to the token.",
+                "The mounts that are visible to the token. In Vault mode, a request without one gets those with"
+                " listing_visibility=unauth.",
                 tree=True,
                 every_token=True,
+                token_optional=True,
             ),
             PathSpec(
                 "ui/mounts/{path...}",
@@ -150,6 +154,11 @@ class Introspection:
     async def _list_mounts(self, ctx: HandlerContext, view: StorageView) -> Response:
         by_kind: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
         entries = await _table_entries(view, ctx.scope)
+        if not (ctx.caller.policies or ctx.caller.entity_id):  # no token, or none that could see more
+            for path, listed in entries.items():
+                if listed.config.listing_visibility == "unauth":
+                    by_kind[listed.kind][path.removeprefix("auth/")] = _summary(ctx, listed)
+            return Response(data=by_kind)
         for mount in await self._visible_mounts(ctx, view, listed=True):
             entry = entries.get(mount.path)
             if mount.kind in by_kind or (entry is not None and ctx.vault_api):
@@ -183,6 +192,7 @@ class Introspection:
     async def _mount_of(self, ctx: HandlerContext, view: StorageView) -> Response:
         scope, mount, _ = await self._resolve(ctx, view)
         path = scope.path.removeprefix(ctx.scope.path) + mount.path
+        path = path.removeprefix("auth/") if ctx.like_vault else path
         limited = bool(ctx.caller.token.num_uses)  # lets shell completion avoid consuming uses
         entry = (await _table_entries(view, scope)).get(mount.path)
         return Response(data={"path": path, **_to_response(ctx, mount, entry), "token_uses_limited": limited})
@@ -250,7 +260,13 @@ def _to_response(ctx: HandlerContext, mount: MountedEngine, entry: Mount | None)
     """Describe a mount. Its accessor and settings are included for Vault's clients."""
     if entry is not None and ctx.vault_api:
         described = describe_mount(entry, vault_api=True, vault_mode=ctx.vault_mode)
-        effective = effective_settings(entry.config, ctx.longest_ttl_s, ctx.default_ttl_s)
+        effective = effective_settings(entry.config, ctx)
         described["config"] |= {name: effective[name] for name in ("default_lease_ttl", "max_lease_ttl")}
         return described
     return {"type": mount.engine.type, "description": mount.description, "options": mount.options or None}
+
+
+def _summary(ctx: HandlerContext, entry: Mount) -> dict[str, Any]:
+    """Describe a mount for a login page."""
+    described = describe_mount(entry, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode)
+    return {name: described[name] for name in ("type", "description", "options")}

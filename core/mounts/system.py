@@ -6,15 +6,19 @@ from collections.abc import Mapping, Sequence
 
 from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
+from holdfast.core.identity.counters import ENTITY_COUNTER
 from holdfast.core.mounts.engine import MountsEngine
+from holdfast.core.mounts.reload import reload_mount
 from holdfast.core.mounts.router import Paths, SystemMount
-from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.plugin import Engine, PathSpec
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.cubbyhole import CubbyholeEngine, cubbyhole_prefix
+from holdfast.core.tokens.decoding import DECODE_TOKEN
 from holdfast.core.tokens.engine import TokenEngine
+from holdfast.core.vault_features import feature_mounts
 
 
 class ToolsEngine:
@@ -40,5 +44,14 @@ def system_mounts(
         SystemMount("auth/token/", TokenEngine(batch, methods), tokens_prefix),
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),
+        *feature_mounts(),
+        reload_mount(),
+        _single_path("sys/decode-token/", "decode-token", DECODE_TOKEN),
+        _single_path("sys/internal/counters/entities/", "counters", ENTITY_COUNTER),
         *http_settings_mounts(),
     ]
+
+
+def _single_path(path: str, type_: str, spec: PathSpec) -> SystemMount:
+    """Return a mount in the root namespace that has one path."""
+    return SystemMount(path, Paths(type_, spec.help, (spec,), sole_routes=("",)), ROOT.shared())

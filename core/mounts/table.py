@@ -62,6 +62,8 @@ class LockoutConfig(msgspec.Struct, frozen=True, kw_only=True):
     duration_s: int = 900
     counter_reset_s: int = 900
     disabled: bool = False
+    unset: tuple[str, ...] = ()
+    """The attributes that have their default because they were not written."""
 
 
 class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.mounts.table import Kind, LockoutConfig, MountConfig
-from holdfast.core.plugin import Boolean, Duration, Field, Integer, Object, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Object, Text, Texts
 from holdfast.proto.errors import InvalidArgument
 
 TOKEN_TYPES = ("default-service", "default-batch", "service", "batch")
@@ -142,10 +142,13 @@ def _apply_lockout(before: LockoutConfig | None, data: Mapping[str, Any]) -> Loc
     }
     if before is None and not any(data.values()):  # clients send empty settings for mounts that have no lockout
         return None
-    return msgspec.structs.replace(before or defaults, **changes)
+    unset = dict.fromkeys(("threshold", "duration_s", "counter_reset_s") if before is None else before.unset, True)
+    unset |= {stored: not data[name] for name, stored in _LOCKOUT_STORED.items() if data[name] is not None}
+    names = tuple(name for name, is_unset in unset.items() if is_unset and name != "disabled")
+    return msgspec.structs.replace(before or defaults, **changes, unset=names)
 
 
-def to_response(config: MountConfig) -> dict[str, Any]:
+def to_response(config: MountConfig, *, like_vault: bool = False) -> dict[str, Any]:
     """Return the settings as `sys/mounts` reports them. A TTL of 0 means the system default."""
     settings: dict[str, Any] = {
         "default_lease_ttl": config.default_lease_ttl_s,
@@ -157,18 +160,19 @@ def to_response(config: MountConfig) -> dict[str, Any]:
         if keys := getattr(config, name):
             settings[name] = list(keys)
     if config.user_lockout is not None:
-        settings["user_lockout_config"] = _lockout_response(config.user_lockout)
+        unset: dict[str, Any] = dict.fromkeys(config.user_lockout.unset if like_vault else (), 0)
+        settings["user_lockout_config"] = _lockout_response(msgspec.structs.replace(config.user_lockout, **unset))
     return settings | {name: value for name in _REPORTED_IF_SET if (value := getattr(config, name))}
 
 
-def effective_settings(config: MountConfig, system_s: int, default_s: int = 0) -> dict[str, Any]:
-    """Return the settings as `tune` reports them, with the effective TTLs. default_s: the system's default TTL."""
-    settings = to_response(config)
+def effective_settings(config: MountConfig, ctx: HandlerContext) -> dict[str, Any]:
+    """Return the settings as `tune` reports them, with the system's TTLs where the mount has none."""
+    longest_s, default_s = config.max_lease_ttl_s or ctx.longest_ttl_s, ctx.default_ttl_s or ctx.longest_ttl_s
+    settings = to_response(config, like_vault=ctx.like_vault)
     settings |= settings.pop("user_lockout_config", {})  # as in Vault, they are not nested here
     return settings | {
-        "default_lease_ttl": config.default_lease_ttl_s
-        or min(default_s or system_s, config.max_lease_ttl_s or system_s),
-        "max_lease_ttl": config.max_lease_ttl_s or system_s,
+        "default_lease_ttl": config.default_lease_ttl_s or (default_s if ctx.like_vault else min(default_s, longest_s)),
+        "max_lease_ttl": longest_s,
     }
 
 

@@ -66,17 +66,13 @@ _LDAP_LOGIN = (_NULL_BIND, Harmless("connection_timeout", "request_timeout also 
 
 CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "sys": (
-        Rejected(
-            "pgp_keys root_token_pgp_key recovery_pgp_keys backup", "keys are not encrypted with PGP on this path"
-        ),
+        Rejected("pgp_keys root_token_pgp_key recovery_pgp_keys", "keys are not encrypted with PGP on this path"),
         Rejected("recovery_shares recovery_threshold", "use secret_shares and secret_threshold"),
         Harmless("stored_shares", "auto-unseal providers do not store key shares"),
         Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
         Rejected("entropy_source", "random bytes come from the operating system", accepts=("platform",)),
         Harmless("plugin_name plugin_version", "type selects the plug-in, and a node has one version of each"),
         Rejected("namespace", "send the namespace in the X-Vault-Namespace header", paths="capabilities-self"),
-        Rejected("absolute_rate_limit_exempt_paths", "use rate_limit_exempt_paths"),
-        Harmless("inheritable", "a namespace's quota always applies to its descendants"),
         Rejected("secondary_rate", "requests cannot be grouped by entity"),
         Harmless("context generic_mount_paths", "it affects only names in the document", paths="internal/specs/*"),
     ),

@@ -109,7 +109,7 @@ class Admission:
         call.importing = state.phase is Phase.IMPORTING
         if call.importing and not call.unauthenticated:
             check_importer(state, await self._valid_token(call, txn), call.request.path)
-        call.open = call.unauthenticated or (isinstance(call.found, MatchedPath) and call.found.spec.unauthenticated)
+        call.open = call.unauthenticated or _needs_no_token(call)
         if call.open:
             self._check_lock(namespaces, call.namespace_path)
             return tokens.NOBODY
@@ -619,3 +619,10 @@ class Admission:
                 "the object that this request needs from another mount does not exist yet: create it first"
             )
         return response
+
+
+def _needs_no_token(call: Call) -> bool:
+    if not isinstance(call.found, MatchedPath):
+        return False
+    spec = call.found.spec
+    return spec.unauthenticated or (spec.token_optional and call.vault_mode and not call.request.token)

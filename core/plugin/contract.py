@@ -46,6 +46,7 @@ __all__ = [
     "PathSpec",
     "RenewsHolders",
     "RenewsLogins",
+    "ResolvesRoles",
     "StorageView",
     "TakesCertificates",
     "TakesOptions",
@@ -147,6 +148,8 @@ class PathSpec:
     own: bool = False
     every_token: bool = False
     serves: str = ""
+    token_optional: bool = False
+    """In Vault mode, a request without a token is served as on an `unauthenticated` path. Only with `every_token`."""
 
 
 class Engine(Protocol):
@@ -201,6 +204,17 @@ class RenewsHolders(Protocol):
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
         """Return the login that the token's holder would get now, or None. ctx: the context of the renewal request."""
+        ...
+
+
+class ResolvesRoles(Protocol):
+    """An auth method whose logins need not name their role. Rate limits on one role use this hook."""
+
+    async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
+        """Return the role that a login would use, or "". It must not write or call another server.
+
+        ctx.data: the request's scalar parameters as text, without validation or defaults.
+        """
         ...
 
 

@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 
 import msgspec
 
+from holdfast.core.mounts.built_in import BUILT_IN
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import AUTH_PREFIX
+from holdfast.core.mounts.table import AUTH_PREFIX, mount_table
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.declared import no_effect
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.forms import PathPattern, PathPatterns
 from holdfast.core.quotas.leases import LeaseQuotas
-from holdfast.core.quotas.limiter import QUOTAS_NAME, RULES_NAME
+from holdfast.core.quotas.limiter import QUOTAS_NAME, rules_path
 from holdfast.core.quotas.rules import RULES_MAX, Config, LeaseCount, Quotas, R, RateLimit
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.storage.transaction import Transaction
 
 RATE_MAX = 1_000_000_000.0
 
@@ -68,6 +72,7 @@ _RATE: Mapping[str, Field] = {
         default="ip",
         choices=("ip", "none"),
     ),
+    "inheritable": Boolean(no_effect("a namespace's quota always applies to its descendants"), default=None),
 }
 
 _COUNT: Mapping[str, Field] = {
@@ -83,14 +88,30 @@ _CONFIG: Mapping[str, Field] = {
     "enable_rate_limit_response_headers": Boolean(
         "Include the limit and its reset time in the headers of rate-limited responses."
     ),
+    "absolute_rate_limit_exempt_paths": PathPatterns(
+        "Paths, with their namespace, that are exempt from the rate limits of all namespaces.", default=None
+    ),
 }
+
+_VAULT_EXEMPT_PATHS = (
+    "sys/generate-recovery-token/attempt",
+    "sys/generate-recovery-token/update",
+    "sys/generate-root/attempt",
+    "sys/generate-root/update",
+    "sys/health",
+    "sys/seal-status",
+    "sys/unseal",
+)
+"""Vault's default. Quotas never apply to such node operations in Holdfast."""
 
 
 def quota_mounts(lease_quotas: LeaseQuotas) -> Sequence[SystemMount]:
     """Return the system mounts for `sys/quotas`, which every namespace has."""
-    return [
-        SystemMount("sys/quotas/", QuotasEngine(lease_quotas.count_active), lambda scope: scope.shared(QUOTAS_NAME))
-    ]
+    return [SystemMount("sys/quotas/", QuotasEngine(lease_quotas.count_active), _prefix)]
+
+
+def _prefix(scope: Scope) -> str:
+    return scope.shared(QUOTAS_NAME)
 
 
 class QuotasEngine:
@@ -104,7 +125,7 @@ class QuotasEngine:
         self._count_active = count_active
 
     def paths(self) -> Sequence[PathSpec]:
-        return (
+        specs = (
             PathSpec(
                 "config",
                 {
@@ -116,6 +137,7 @@ class QuotasEngine:
             *_paths("rate-limit", "rate limit", _RATE, _write_rate, "rate_limits", _rate_to_response),
             *_paths("lease-count", "lease count", _COUNT, _write_count, "lease_counts", self._count_to_response),
         )
+        return [replace(spec, tree=True) for spec in specs]  # a rate limit's path is looked up in the mount table
 
     async def _count_to_response(self, ctx: HandlerContext, quota: LeaseCount) -> dict[str, Any]:
         count_active = await self._count_active(ctx.scope, ctx.fields["name"])
@@ -126,24 +148,24 @@ def _paths(
     kind: str, what: str, parameters: Mapping[str, Field], write: Any, table: str, to_response: Any
 ) -> Sequence[PathSpec]:
     async def read(ctx: HandlerContext, view: StorageView) -> Response:
-        found = getattr(await _quotas(view), table).get(ctx.fields["name"])
+        found = getattr(await _quotas(ctx, view), table).get(ctx.fields["name"])
         if found is None:
             raise _not_found()
         return Response(data={"name": ctx.fields["name"], "type": kind, **await to_response(ctx, found)})
 
     async def exists(ctx: HandlerContext, view: StorageView) -> bool:
-        return ctx.fields["name"] in getattr(await _quotas(view), table)
+        return ctx.fields["name"] in getattr(await _quotas(ctx, view), table)
 
-    async def list_(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-        names = sorted(getattr(await _quotas(view), table))
+    async def list_(ctx: HandlerContext, view: StorageView) -> Response:
+        names = sorted(getattr(await _quotas(ctx, view), table))
         if not names:
             raise NotFound(f"no {what} quota is set")
         return Response(data={"keys": names})
 
     async def delete(ctx: HandlerContext, view: StorageView) -> Response:
-        quotas = await _quotas(view)
+        quotas = await _quotas(ctx, view)
         remaining = {name: quota for name, quota in getattr(quotas, table).items() if name != ctx.fields["name"]}
-        view.put(RULES_NAME, msgspec.structs.replace(quotas, **{table: remaining}).encode())
+        view.put(rules_path(ctx.scope), msgspec.structs.replace(quotas, **{table: remaining}).encode())
         return Response()
 
     return (
@@ -163,19 +185,36 @@ def _paths(
 
 
 async def _write_rate(ctx: HandlerContext, view: StorageView) -> Response:
-    interval_s = ctx.data["interval"] or 1
+    interval_s, path = ctx.data["interval"] or 1, ctx.data["path"]
+    quotas, role = await _quotas(ctx, view), ctx.data["role"]
+    if ctx.like_vault and (before := quotas.rate_limits.get(ctx.fields["name"])) is not None:
+        is_same_path = before.path.removesuffix("/") == path.removesuffix("/")
+        role = role or (before.role if is_same_path else "")
     limit = RateLimit(
-        path=ctx.data["path"],
-        role=ctx.data["role"],
+        path=await _spell_as_vault(ctx, view, path) if ctx.like_vault and path else path,
+        role=role,
         rate=ctx.data["rate"],
         interval_s=interval_s,
         block_interval_s=ctx.data["block_interval"],
         group_by=ctx.data["group_by"] or "ip",
+        inheritable=ctx.data["inheritable"],
     )
-    quotas = await _quotas(view)
     quotas = msgspec.structs.replace(quotas, rate_limits=_with(quotas.rate_limits, ctx.fields["name"], limit))
-    view.put(RULES_NAME, quotas.encode())
+    view.put(rules_path(ctx.scope), quotas.encode())
     return Response()
+
+
+async def _spell_as_vault(ctx: HandlerContext, view: StorageView, path: str) -> str:
+    """Return a path with a final slash if it is a mount or a namespace, and without one if it is below a mount."""
+    assert isinstance(view, Transaction)
+    folder = path.removesuffix("/") + "/"
+    namespaces = await stored_namespaces(view)
+    if namespaces.scope(ctx.scope.path + folder) is not None:
+        return folder
+    place = namespaces.locate(ctx.scope.path, folder[:-1])
+    mount_path = f"{place.path}/"
+    is_mount = mount_path in BUILT_IN or mount_path in (await mount_table(view, place.scope)).mounts
+    return folder if is_mount else folder[:-1]
 
 
 async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
@@ -188,9 +227,9 @@ async def _write_count(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(
             "tokens have no leases: limit the rate of logins with sys/quotas/rate-limit instead", field="path"
         )
-    quotas = await _quotas(view)
+    quotas = await _quotas(ctx, view)
     counts = _with(quotas.lease_counts, ctx.fields["name"], LeaseCount(path=path, max_leases=max_leases))
-    view.put(RULES_NAME, msgspec.structs.replace(quotas, lease_counts=counts).encode())
+    view.put(rules_path(ctx.scope), msgspec.structs.replace(quotas, lease_counts=counts).encode())
     return Response()
 
 
@@ -206,11 +245,13 @@ def _with(quotas: Mapping[str, R], name: str, quota: R) -> dict[str, R]:
     return {**quotas, name: quota}
 
 
-async def _read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    config = (await _quotas(view)).config
+async def _read_config(ctx: HandlerContext, view: StorageView) -> Response:
+    config = (await _quotas(ctx, view)).config
+    exempt_paths = _VAULT_EXEMPT_PATHS if ctx.like_vault and config == Config() else config.exempt_paths
     return Response(
         data={
-            "rate_limit_exempt_paths": list(config.exempt_paths),
+            "rate_limit_exempt_paths": list(exempt_paths),
+            "absolute_rate_limit_exempt_paths": list(config.absolute_exempt_paths),
             "enable_rate_limit_audit_logging": config.audit,
             "enable_rate_limit_response_headers": config.headers,
         }
@@ -218,19 +259,21 @@ async def _read_config(ctx: HandlerContext, view: StorageView) -> Response:  # n
 
 
 async def _write_config(ctx: HandlerContext, view: StorageView) -> Response:
-    quotas = await _quotas(view)
-    paths, audit, headers = (ctx.data[name] for name in _CONFIG)
-    config = Config(
-        exempt_paths=quotas.config.exempt_paths if paths is None else paths,
-        audit=quotas.config.audit if audit is None else audit,
-        headers=quotas.config.headers if headers is None else headers,
-    )
-    view.put(RULES_NAME, msgspec.structs.replace(quotas, config=config).encode())
+    if ctx.data["absolute_rate_limit_exempt_paths"] and not ctx.scope.is_root:
+        raise InvalidArgument(
+            "absolute_rate_limit_exempt_paths can be set only in the root namespace: use rate_limit_exempt_paths",
+            field="absolute_rate_limit_exempt_paths",
+        )
+    quotas = await _quotas(ctx, view)
+    attributes = zip(("exempt_paths", "audit", "headers", "absolute_exempt_paths"), _CONFIG, strict=True)
+    changes = {attribute: ctx.data[name] for attribute, name in attributes if ctx.data[name] is not None}
+    config = msgspec.structs.replace(Config() if ctx.like_vault else quotas.config, written=True, **changes)
+    view.put(rules_path(ctx.scope), msgspec.structs.replace(quotas, config=config).encode())
     return Response()
 
 
-async def _quotas(view: StorageView) -> Quotas:
-    return Quotas.decode(await view.get(RULES_NAME))
+async def _quotas(ctx: HandlerContext, view: StorageView) -> Quotas:
+    return Quotas.decode(await view.get(rules_path(ctx.scope)))
 
 
 async def _rate_to_response(ctx: HandlerContext, limit: RateLimit) -> dict[str, Any]:  # noqa: ARG001
@@ -241,6 +284,8 @@ async def _rate_to_response(ctx: HandlerContext, limit: RateLimit) -> dict[str, 
         "interval": limit.interval_s,
         "block_interval": limit.block_interval_s,
         "group_by": limit.group_by,
+        "inheritable": not limit.path if limit.inheritable is None else limit.inheritable,
+        "secondary_rate": 0,
     }
 
 

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import ipaddress
 import math
-import re
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import NamedTuple
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import Engine
+from holdfast.core.quotas.login_roles import find_login_role
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
 from holdfast.core.quotas.token_buckets import Buckets, Limit, Refusal
 from holdfast.core.request import Request
@@ -27,8 +28,6 @@ QUOTAS_NAME, RULES_NAME = "quotas", "rules"
 
 _NEVER_LIMITED = ("sys/quotas/", "sys/network-rules/break-glass")
 """The paths exempt from rate limits, so that a limit can always be removed and break-glass access always works."""
-
-_LOGIN = re.compile(r"auth/.+?/login(?:/(.+))?")
 
 IPV6_NETWORK_BITS = 64
 """The IPv6 prefix length that identifies a client. One customer commonly has a whole /64."""
@@ -59,6 +58,7 @@ class AppliedQuota(NamedTuple):
 class _Compiled(NamedTuple):
     limits: Rules[RateLimit]
     exempt: Rules[RateLimit]
+    absolute_exempt: Rules[RateLimit]
     config: Config
 
 
@@ -98,14 +98,22 @@ class RateLimiter:
                     return False
         return True
 
-    async def admit(self, request: Request, txn: Transaction, counted: set[Hashable] | None = None) -> Refused | None:
+    async def admit(
+        self,
+        request: Request,
+        txn: Transaction,
+        counted: set[Hashable] | None = None,
+        *,
+        methods: Mapping[str, Engine] | None = None,
+    ) -> Refused | None:
         """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay.
 
         counted: for a step of another request, the buckets that have counted it already. Its own are added.
+        methods: the auth methods by type, if the request can be a login.
         """
         if await self.idle(txn, (request,)):
             return None
-        quotas = [quota for quota in await self.quotas_of(request, txn) if quota.bucket not in (counted or ())]
+        quotas = [quota for quota in await self.quotas_of(request, txn, methods) if quota.bucket not in (counted or ())]
         buckets = [(quota.bucket, quota.capacity) for quota in quotas]
         if not buckets or (refusal := await self.take(buckets)) is None:
             if counted is not None:
@@ -118,19 +126,25 @@ class RateLimiter:
             self._on_refused(quota.name, quota.scope.id)
         return _refused(quota.limit, quota.config, refusal.wait_s)
 
-    async def quotas_of(self, request: Request, txn: Transaction) -> list[AppliedQuota]:
+    async def quotas_of(
+        self, request: Request, txn: Transaction, methods: Mapping[str, Engine] | None = None
+    ) -> list[AppliedQuota]:
         """Return the rate limits that apply to a request, at most one for each namespace."""
         namespaces = await stored_namespaces(txn)
         place = namespaces.locate(request.namespace, request.path)
         if place.path.startswith(_NEVER_LIMITED):
             return []
-        quotas = []
+        if (await txn.parsed(_ROOT_RULES, _compiled)).absolute_exempt.deciding(place.scope.path + place.path):
+            return []
+        quotas, role = [], None
         for scope in namespaces.from_root(place.scope):
             rules = await txn.parsed(rules_path(scope), _compiled)
             if not rules.limits:
                 continue
             path = (place.scope.path + place.path)[len(scope.path) :]
-            matched = rules.limits.deciding(path, role_of(place.path, request) if rules.limits else "")
+            if role is None and rules.limits.has_roles:
+                role = await find_login_role(request, place, txn, methods or {}, self._runtime)
+            matched = rules.limits.deciding(path, role or "")
             if matched is None or rules.exempt.deciding(path) is not None:
                 continue
             name, limit = matched
@@ -158,7 +172,10 @@ def _refused(limit: RateLimit, config: Config, wait_s: float) -> Refused:
 
 def _compiled(record: bytes | None) -> _Compiled:
     quotas = Quotas.decode(record)
-    return _Compiled(Rules(quotas.rate_limits.items()), exempt(quotas.config.exempt_paths), quotas.config)
+    config = quotas.config
+    return _Compiled(
+        Rules(quotas.rate_limits.items()), exempt(config.exempt_paths), exempt(config.absolute_exempt_paths), config
+    )
 
 
 def rules_path(scope: Scope) -> str:
@@ -181,12 +198,3 @@ def client_of(remote_address: str) -> str:
             return str(address.ipv4_mapped)
         return f"{int(address) >> (128 - IPV6_NETWORK_BITS):x}/"
     return host
-
-
-def role_of(path: str, request: Request) -> str:
-    """Return a login's role: the name after `login/` or the `role` parameter. Return "" for other requests."""
-    login = _LOGIN.fullmatch(path)
-    if login is None or not request.operation.writes:
-        return ""
-    role = login[1] or request.data.get("role")
-    return role if isinstance(role, str) else ""

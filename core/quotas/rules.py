@@ -35,6 +35,8 @@ class RateLimit(msgspec.Struct, frozen=True, kw_only=True):
     interval_s: int = 1
     block_interval_s: int = 0
     group_by: str = "ip"
+    inheritable: bool | None = None
+    """Has no effect: a namespace's quota always applies to its descendants. None if it was not written."""
 
 
 class LeaseCount(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +62,10 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     exempt_paths: tuple[str, ...] = ()
     audit: bool = False
     headers: bool = False
+    absolute_exempt_paths: tuple[str, ...] = ()
+    """Only in the root namespace: paths, with their namespace, that the quotas of no namespace limit."""
+    written: bool = False
+    """Whether the settings were written, which in Vault removes the default exempt paths."""
 
 
 class Quotas(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,7 +111,7 @@ class Rules(Generic[R]):
             else:
                 self._whole[rule.path.removesuffix("/"), rule.role.lower()] = name, rule
         self._globs.sort(key=lambda glob: len(glob[0]), reverse=True)
-        self._roles = any(rule.role for _, rule in self._whole.values()) or any(r.role for _, _, r in self._globs)
+        self.has_roles = any(rule.role for _, rule in self._whole.values()) or any(r.role for _, _, r in self._globs)
 
     def __bool__(self) -> bool:
         return bool(self._whole or self._globs)
@@ -113,7 +119,7 @@ class Rules(Generic[R]):
     def deciding(self, path: str, role: str = "") -> tuple[str, R] | None:
         """Return the name of the rule that applies and the rule, or None."""
         path = path.removesuffix("/")
-        if role and self._roles and (matched := self._deciding(path, role.lower())):
+        if role and self.has_roles and (matched := self._deciding(path, role.lower())):
             return matched
         return self._deciding(path, "")
 

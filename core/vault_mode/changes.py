@@ -90,6 +90,36 @@ CHANGES: Sequence[Change] = (
     ),
     Change("SSH certificates", "An RSA CA signs with SHA-512 by default.", "It signs with SHA-256."),
     Change(
+        "results in sys/",
+        "Revoking a prefix, rotating the key and other operations return their result with status 200.",
+        "They return 204, and the status of a rekey's verification is 400 if there is no rekey.",
+    ),
+    Change(
+        "cancelling a rekey",
+        "It needs no nonce.",
+        "On Vault's API, it needs the nonce for the first ten minutes.",
+    ),
+    Change(
+        "mounts without a token",
+        "`sys/internal/ui/mounts` needs a token.",
+        "Without a token, it lists the type and description of the mounts with `listing_visibility=unauth`.",
+    ),
+    Change(
+        "empty path segments",
+        "A path such as `secret/data//app` is rejected.",
+        "It is redirected to `secret/data/app`.",
+    ),
+    Change(
+        "quota settings",
+        "A write to `sys/quotas/config` keeps the settings that it omits.",
+        "On Vault's API it resets them; a quota keeps an omitted role, and the path of a mount gets a final `/`.",
+    ),
+    Change(
+        "reported settings",
+        "`tune` and `sys/rotate/config` report the defaults that apply, and fields without a value are null.",
+        "They report Vault's defaults, and a field that Vault omits is omitted instead of null.",
+    ),
+    Change(
         "KV mounts",
         "A mount that was enabled as `kv` without a version has the option `version=1`.",
         "It has no such option.",

@@ -33,6 +33,8 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the cluster is in a drill."""
     clock_skew_ms: int | None = None
     """How far this node's clock is ahead of the leader's; None if that is unknown."""
+    round_trip_ms: int = 0
+    """How long the last reading of the leader's clock took; 0 on the leader."""
 
 
 def state_of(

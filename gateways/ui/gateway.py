@@ -5,11 +5,12 @@ from __future__ import annotations
 import gzip
 import hashlib
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from holdfast.gateways.asgi import Receive, Scope, Send
+from holdfast.gateways.asgi import Event, Receive, Scope, Send
 from holdfast.gateways.common.interceptor import Outflow
 from holdfast.gateways.http.exchange import send_error
 from holdfast.proto.errors import Overloaded
@@ -68,6 +69,22 @@ class _File:
 def is_ui_request(scope: Scope) -> bool:
     """Return whether a request is for the web UI, or for an address that redirects to the web UI."""
     return scope["method"] in ("GET", "HEAD") and (scope["path"] in ("/", "/ui") or scope["path"].startswith(_PREFIX))
+
+
+def with_custom_headers(send: Send, custom: Mapping[str, Sequence[str]]) -> Send:
+    """Return a `send` that adds the headers of `sys/config/ui/headers`, by lower-case name.
+
+    They cannot weaken the UI's own: those are kept, and a browser enforces every content security policy.
+    """
+
+    async def send_with_headers(event: Event) -> None:
+        if event["type"] == "http.response.start":
+            own = {name.decode() for name, _ in event["headers"]} - {"content-security-policy"}
+            added = [(name.encode(), value.encode()) for name in custom.keys() - own for value in custom[name]]
+            event = {**event, "headers": [*event["headers"], *added]}
+        await send(event)
+
+    return send_with_headers if custom else send
 
 
 class UiGateway:

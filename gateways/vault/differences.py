@@ -1,13 +1,16 @@
-"""Pure functions that build the responses for Vault's clients where Holdfast differs from Vault."""
+"""Builds the responses for Vault's clients where Holdfast differs from Vault."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 import msgspec
 
+import holdfast
+from holdfast.core.plugin.times import rfc3339_of
 from holdfast.core.request import Response
 
 API_VERSION = "1.21.0"
@@ -23,11 +26,17 @@ def version_text(version: str) -> str:
     return f"{API_VERSION}+holdfast.{_NOT_SEMANTIC.sub('-', version)}"
 
 
+_BUILD_DATE = rfc3339_of(int(Path(holdfast.__file__).stat().st_mtime))
+"""Holdfast is not compiled, so this is the time at which its package was installed."""
+
 _VERSIONED = frozenset(("sys/seal-status", "sys/unseal", "sys/health"))
 
 _CONSTANT_FIELDS: Mapping[str, Mapping[str, Any]] = {
-    "sys/health": {"enterprise": False},
+    "sys/health": {"enterprise": False, "replication_primary_canary_age_ms": 0},
+    "sys/leader": {"performance_standby_last_remote_wal": 0},
     "sys/generate-root/attempt": {"otp": ""},
+    "sys/generate-root/update": {"otp": ""},
+    "sys/storage/raft/autopilot/configuration": {"disable_upgrade_migration": False},
 }
 """Fields of Vault's responses that are added where Holdfast has no value for them, by path."""
 
@@ -36,6 +45,8 @@ def adapt_fields(path: str, data: dict[str, Any]) -> dict[str, Any]:
     """Adapt the fields of a response that Vault's clients depend on."""
     if path in _VERSIONED and isinstance(data.get("version"), str):
         data = {**data, "version": version_text(data["version"])}
+        if path != "sys/health":
+            data["build_date"] = _BUILD_DATE
     return {**_CONSTANT_FIELDS[path], **data} if path in _CONSTANT_FIELDS else data
 
 
@@ -73,27 +84,22 @@ def versioned_path_hint(operation: str) -> str:
 
 _UNSUPPORTED: Mapping[str, str] = {
     "sys/config/control-group": "set how long a request waits for approval in its policy, as the ttl of control_group",
-    "sys/config/reload": "send SIGHUP to the node to reload its certificates; other settings are read at startup",
-    "sys/config/ui": "set custom_response_headers on the listener to add headers to the web UI",
-    "sys/experiments": "Holdfast has no experiments",
+    "sys/config/ui/custom-messages": "the web UI has no custom messages",
     "sys/generate-recovery-token": "Holdfast has no recovery mode: see `holdfastd recover`",
-    "sys/internal/counters": "Holdfast does not count clients: see sys/metrics",
+    "sys/generate-root": "use sys/generate-root/attempt and sys/generate-root/update",
+    "sys/internal/counters": "Holdfast does not count clients: see sys/metrics and sys/internal/counters/entities",
     "sys/internal/inspect": "Holdfast has no equivalent",
     "sys/license": "Holdfast needs no licence",
     "sys/managed-keys": "Holdfast has no managed keys",
     "sys/mfa/method": "configure MFA methods at identity/mfa/method, including those for policies",
     "sys/plugins/pins": "plug-ins are listed in each node's configuration, and run as installed there",
-    "sys/plugins/reload": "plug-ins are loaded at startup: do a rolling restart",
     "sys/plugins/runtimes": "plug-ins run in the node: there are no runtimes",
     "sys/policies/egp": "Holdfast has no Sentinel policies",
     "sys/policies/rgp": "Holdfast has no Sentinel policies",
     "sys/pprof": "Holdfast has no Go profiles: see sys/metrics",
     "sys/raw": "raw storage access is not supported: use the paths of the engine",
     "sys/rekey-recovery-key": "there are no recovery keys: the unseal key shares serve that purpose too; see sys/rekey",
-    "sys/rekey/backup": "key shares are not backed up: the operator who started the rekey has the only copy",
-    "sys/rekey/recovery-key-backup": "there are no recovery keys, see sys/rekey",
     "sys/rotate/recovery": "there are no recovery keys, see sys/rotate/root",
-    "sys/seal-backend-status": "see sys/seal-provider",
     "sys/sealwrap": "every value is encrypted once, by the barrier",
     "sys/storage/raft/bootstrap": "nodes join through sys/storage/raft/join or with a join token: see `holdfastd join`",
     "sys/workflows": "Holdfast has no workflows",

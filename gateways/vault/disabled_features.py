@@ -28,7 +28,6 @@ _FIELDS: Mapping[str, tuple[str, Mapping[str, Any]]] = {
 """The configuration path of each type of auth method, and its added fields."""
 
 _AUTH_METHOD = re.compile(r"(?:.+/)?auth/")
-_QUOTA_CONFIG, _RATE_LIMIT = re.compile(r"(?:.+/)?sys/quotas/config"), re.compile(r"(?:.+/)?sys/quotas/rate-limit/.+")
 
 
 def with_disabled_features(path: str, response: Response) -> Response:
@@ -36,12 +35,7 @@ def with_disabled_features(path: str, response: Response) -> Response:
     if response.data is None:
         return response
     added: dict[str, Any] = {}
-    if response.mount_type == "system":
-        if _QUOTA_CONFIG.fullmatch(path):
-            added["absolute_rate_limit_exempt_paths"] = []
-        elif _RATE_LIMIT.fullmatch(path):
-            added["secondary_rate"] = 0
-    elif response.mount_type not in ("kv", "cubbyhole", "token") and _AUTH_METHOD.match(path):
+    if response.mount_type not in ("kv", "cubbyhole", "token") and _AUTH_METHOD.match(path):
         config_path, fields = _FIELDS.get(response.mount_type, ("", {}))
         if path.endswith(f"/{config_path}"):
             added |= fields

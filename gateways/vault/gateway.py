@@ -13,7 +13,7 @@ from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
-from holdfast.gateways.common.call import Call, address_of, request_of
+from holdfast.gateways.common.call import VAULT_MODE, Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
@@ -27,12 +27,13 @@ from holdfast.gateways.vault.differences import (
 )
 from holdfast.gateways.vault.disabled_features import with_disabled_features
 from holdfast.gateways.vault.errors import error_response
-from holdfast.gateways.vault.health import health_response, split_query
+from holdfast.gateways.vault.health import health_response
 from holdfast.gateways.vault.monitor import MONITOR_ENTRY, MONITOR_PATH, stream_log
 from holdfast.gateways.vault.requests import (
     WITH_BODY,
     VaultRequest,
     call_of,
+    clean_path,
     headers_of,
     parse_request,
     path_of,
@@ -40,6 +41,7 @@ from holdfast.gateways.vault.requests import (
 )
 from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
 from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, DownloadAborted, serve_snapshot
+from holdfast.gateways.vault.vault_mode import adapt_response
 from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
@@ -111,6 +113,8 @@ class VaultGateway:
     ) -> VaultResponse | None:
         """Return the response, or None if it was already streamed."""
         method, path, source = scope["method"], path_of(scope["raw_path"]), (scope, headers)
+        if VAULT_MODE.get() and (clean := clean_path(scope["raw_path"], path)):
+            return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
             return await self._interceptor.serve(SNAPSHOT_ENTRY, _call_of, source, stream, send)
@@ -146,9 +150,8 @@ class VaultGateway:
                 encoded({"help": "" if help_response.data is None else help_response.data["help"], "see_also": None}),
             )
         if parsed.path == HEALTH_PATH and parsed.operation is Operation.READ:
-            codes, data = split_query(parsed.data)
-            health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH, data))
-            return health_response(adapt_fields(HEALTH_PATH, health.data or {}), codes)
+            health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH))
+            return health_response(adapt_fields(HEALTH_PATH, health.data or {}), parsed.data)
         reads = parsed.operation is Operation.READ
         request = request_of(call, parsed.operation, parsed.path, parsed.data, lenient=True, as_stored=reads)
         try:
@@ -165,6 +168,8 @@ class VaultGateway:
                 raise
             status = await self._handle(request_of(call, Operation.READ, SEAL_STATUS_PATH))
             return build_response(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # a repeated share is not an error
+        if VAULT_MODE.get():
+            response = adapt_response(response, parsed.operation, parsed.path)
         if is_expensive(response):
             return await json_worker.run(_encode, response, parsed, call)
         return _encode(response, parsed, call)
@@ -253,5 +258,9 @@ def _is_downgrade(url: str, scope: Scope) -> bool:
 
 def _location(leader: str, scope: Scope) -> bytes:
     path: bytes = scope["raw_path"]
+    return _with_query(leader.encode() + path.partition(b"?")[0], scope)
+
+
+def _with_query(url: bytes, scope: Scope) -> bytes:
     query: bytes = scope["query_string"]
-    return leader.encode() + path.partition(b"?")[0] + (b"?" + query if query else b"")
+    return url + b"?" + query if query else url

@@ -19,24 +19,19 @@ _CODES = {
 """The query parameter that overrides the status of each state."""
 
 _STANDBY_OK = ("standbyok", "perfstandbyok")
-_NAMES = {*_CODES.values(), *_STANDBY_OK, "drsecondarycode", "performancestandbycode", "removedcode", "haunhealthycode"}
-
-
-def split_query(data: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Split a query into the parameters that select a status, and the others."""
-    chosen = {name: value for name, value in data.items() if name in _NAMES}
-    return chosen, {name: value for name, value in data.items() if name not in _NAMES}
 
 
 def health_response(found: Mapping[str, Any], query: Mapping[str, Any]) -> VaultResponse:
     """Return the `sys/health` response for a node's state. Raises InvalidArgument.
 
-    query: the query parameters that override the HTTP status.
+    query: its parameters override the HTTP status. Unknown ones are ignored, so that they cannot fail every node.
     """
     state = found["state"]
     status = HEALTH_STATUS[state]
     if state == "standby" and any(_is_true(query[name]) for name in _STANDBY_OK if name in query):
         status = _status(query, "activecode", HEALTH_STATUS["active"])
+    elif state == "no_leader":
+        status = _status(query, "haunhealthycode", status)
     else:
         status = _status(query, _CODES.get(state, ""), status)
     return VaultResponse(status, encoded(found))

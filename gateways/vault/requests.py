@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import codecs
+import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -140,6 +141,8 @@ def parse_request(
                 field="recover_snapshot_id",
             )
         parameters = _body(content_type, body)
+    elif method == "DELETE" and path == _REKEY and VAULT_MODE.get():
+        parameters = _body(content_type, body)  # the nonce
     if method == "SCAN":
         parameters["recursive"] = True
     if path == _METRICS and accept.startswith(_OPEN_METRICS):
@@ -170,6 +173,8 @@ def with_basic(request: VaultRequest, authorization: str) -> VaultRequest:
 
 _METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"
 """The path that Prometheus scrapes, and the Accept header that identifies it."""
+
+_REKEY = "sys/rekey/init"
 
 _OCSP_GET = "/ocsp/M"
 """The start of an OCSP request in a path: in base64, every DER sequence starts with M."""
@@ -211,6 +216,21 @@ def path_of(raw_path: bytes) -> str:
     if _OCSP_GET in path:
         path = _escape_ocsp_request(path)
     return path.removeprefix(PREFIX).removesuffix("/")
+
+
+_UNCLEAN = re.compile(rb"//|/\.\.?(?:/|$)")
+
+
+def clean_path(raw_path: bytes, path: str) -> bytes:
+    """Return a path without its empty, "." and ".." segments; empty if it has none, or would leave `/v1/`.
+
+    path: the result of `path_of`. An OCSP request in it may have empty segments.
+    """
+    raw_path = raw_path.partition(b"?")[0]
+    if not _UNCLEAN.search(raw_path) or (_OCSP_GET in path and "//" not in path):
+        return b""
+    clean = posixpath.normpath(raw_path) + (b"/" if raw_path.endswith(b"/") else b"")
+    return clean if clean.startswith(PREFIX.encode()) else b""
 
 
 def _query(query: bytes) -> dict[str, Any]:

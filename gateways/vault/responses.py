@@ -8,9 +8,11 @@ from typing import Any, NamedTuple
 import msgspec
 
 from holdfast.core.request import Operation, Response
+from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.encoding import encode_envelope
 from holdfast.gateways.vault.differences import adapt_fields
 from holdfast.gateways.vault.requests import VaultRequest
+from holdfast.gateways.vault.vault_mode import adapt_envelope
 
 JSON = b"application/json"
 
@@ -63,6 +65,8 @@ def build_response(response: Response, operation: Operation, path: str, request_
     }
     if path.startswith("sys/") and data is not None:
         envelope = {**data, **envelope}  # early Vault clients read these at the top level
+        if VAULT_MODE.get():
+            envelope = adapt_envelope(envelope, path)
     return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
 
 

@@ -9,7 +9,7 @@ import msgspec
 from holdfast.cluster.seal.generate_root import RootStatus
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.reencryption import ReencryptionPass
-from holdfast.cluster.seal.rekey import RekeyStatus
+from holdfast.cluster.seal.rekey import RekeyStatus, ShareBackup
 from holdfast.core.plugin import (
     Response,
 )
@@ -27,7 +27,7 @@ def rekey_response(status: RekeyStatus) -> Response:
             "progress": status.progress,
             "required": status.required,
             "pgp_fingerprints": list(status.fingerprints),
-            "backup": False,
+            "backup": status.backup,
             "verification_required": status.verify,
             "verification_nonce": status.verification_nonce,
             "verification_progress": status.verification_progress,
@@ -57,6 +57,14 @@ def verification_response(status: RekeyStatus) -> Response:
     )
 
 
+def backup_response(backup: ShareBackup) -> Response:
+    """Return the encrypted key shares by fingerprint. Like those of a rekey, they are the same in both fields."""
+    keys: dict[str, list[str]] = {}
+    for fingerprint, text in zip(backup.fingerprints, backup.texts, strict=True):
+        keys.setdefault(fingerprint, []).append(text)
+    return Response(data={"nonce": backup.nonce, "keys": keys, "keys_base64": keys, "set_id": backup.set_id})
+
+
 def generate_root_response(status: RootStatus) -> Response:
     otp = {"otp": status.otp} if status.otp else {}
     return Response(
@@ -77,7 +85,8 @@ def generate_root_response(status: RootStatus) -> Response:
 
 def rotation_policy_fields(policy: KeyPolicy) -> dict[str, Any]:
     """Return the fields of a rotation policy that need no conversion."""
-    return {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
+    fields = {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
+    return fields | {"max_encryptions": policy.effective_max_encryptions}
 
 
 def reencryption_response(at: ReencryptionPass) -> dict[str, Any]:

@@ -35,10 +35,12 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.tokens import TOKEN_CHARS
-from holdfast.proto.errors import Conflict, InvalidArgument
+from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument
 from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.key_answers import (
+    backup_response,
     moment,
     reencryption_response,
     rekey_response,
@@ -66,6 +68,7 @@ _REKEY = {
     ),
     "pgp_keys": Texts("OpenPGP public keys to encrypt the key shares to, one for each share.", distinct=False),
     "age_recipients": Texts("age recipients to encrypt the key shares to, one for each share.", distinct=False),
+    "backup": Boolean("Store the key shares, encrypted to `pgp_keys`, at sys/rekey/backup.", default=False),
     "rotate_root_key": Boolean(
         "Also replace the root key, and invalidate all batch tokens. Implies `require_verification`.", default=False
     ),
@@ -74,15 +77,17 @@ _RECOVER = {"nonce": NONCE, "provider": Text("The auto-unseal provider that decr
 _POLICY = {
     "interval": Duration("The age at which the data key is rotated; 0 disables rotation by age."),
     "max_operations": Integer(
-        "The number of encryptions before which the data key is rotated.",
+        "The number of encryptions before which the data key is rotated. It is rotated after 2^31 at the latest.",
         minimum=key_policy.ENCRYPTIONS_MIN,
-        maximum=ENCRYPTIONS_PER_TERM_MAX,
+        maximum=key_policy.VAULT_ENCRYPTIONS_MAX,
     ),
     "enabled": Boolean("Always true: automatic rotation by number of encryptions cannot be disabled."),
     "reencrypt": Boolean("Whether data under old key terms is re-encrypted."),
     "rate": Integer("The maximum number of records re-encrypted per second."),
     "keep_terms": Integer("How many of the newest key terms are retained even if no data uses them."),
 }
+_VAULT_POLICY = key_policy.KeyPolicy(max_encryptions=key_policy.VAULT_ENCRYPTIONS_MAX)
+_CANCEL = {"nonce": Text("The rekey's nonce. In Vault mode, Vault's API requires it for the first ten minutes.")}
 
 _REKEY_POLICY = Operation.UPDATE, "sys/rekey/init"
 
@@ -133,6 +138,14 @@ class KeyPaths:
             must_arrive=_may_be_active,
         )
 
+        backup = {
+            read: act(self._backup, "Read the encrypted key shares."),
+            delete: act(self._delete_backup, "Delete the encrypted key shares."),
+        }
+        recovery_backup = {
+            read: act(_no_recovery_keys, "Report that there are no recovery keys."),
+            delete: act(_nothing_to_delete, "Do nothing, because there are no recovery keys."),
+        }
         root = TokenCeremony(self._root, lambda: self._event("root_token_generated"))
 
         def rotation_policy(alias_of: str = "") -> dict[Operation, OperationSpec]:
@@ -153,7 +166,7 @@ class KeyPaths:
             rekey = {
                 read: act(self._rekey_status, "Read the progress of the rekey.", guard=shares),
                 update: act(self._rekey_init, "Start a rekey.", _REKEY, alias_of=alias_of),
-                delete: act(self._rekey_cancel, "Cancel the rekey.", allowed_as=_REKEY_POLICY),
+                delete: act(self._rekey_cancel, "Cancel the rekey.", _CANCEL, allowed_as=_REKEY_POLICY),
             }
             return (
                 PathSpec(f"{under}init", rekey, "Starts, cancels or reports on a rekey.", sudo=True),
@@ -167,6 +180,8 @@ class KeyPaths:
                 "Generates new unseal key shares.",
                 *rekeying(""),
                 PathSpec("recover", {update: recover}, "Rekeys when the key shares are lost.", sudo=True),
+                PathSpec("backup", backup, "The current key shares, if their rekey requested a backup."),
+                PathSpec("recovery-key-backup", recovery_backup, "Always empty: key shares also serve for recovery."),
             ),
             sys_mount(
                 "generate-root",
@@ -212,6 +227,10 @@ class KeyPaths:
             raise InvalidArgument("use OpenPGP keys or age recipients, not both", field="age_recipients")
         kind, keys = next(((kind, keys) for kind, keys in kinds.items() if keys), ("", ()))
         shares, threshold = split_counts(ctx.data["secret_shares"] or len(keys), ctx.data["secret_threshold"])
+        if ctx.data["backup"] and kind != "pgp":
+            raise InvalidArgument(
+                "cannot request a backup of the new keys without providing PGP keys for encryption", field="backup"
+            )
         recipients = validate_recipients(kind, keys, shares) if kind else None
         status = await self._rekey.init(
             shares=shares,
@@ -219,6 +238,8 @@ class KeyPaths:
             verify=ctx.data["require_verification"],
             recipients=recipients,
             rotate_root_key=ctx.data["rotate_root_key"],
+            backup=ctx.data["backup"],
+            protected=await self._like_vault(ctx),
         )
         return Response(
             data=rekey_response(status).data, warnings=(OLD_KEYS_WARNING,) if status.rotate_root_key else ()
@@ -229,22 +250,23 @@ class KeyPaths:
 
     async def _rekey_update(self, ctx: ActionContext) -> Response:
         step = await self._rekey.submit_share(ctx.data["nonce"], ctx.data["key"], deadline=_response_deadline(ctx))
-        return self._new_shares_response(step) if isinstance(step, NewShares) else rekey_response(step)
+        return self._new_shares_response(ctx, step) if isinstance(step, NewShares) else rekey_response(step)
 
     async def _rekey_recover(self, ctx: ActionContext) -> Response:
         root_key = await self._recover(ctx.data["provider"])
         shares = await self._rekey.recover(ctx.data["nonce"], root_key, deadline=_response_deadline(ctx))
-        return self._new_shares_response(shares, provider=ctx.data["provider"])
+        return self._new_shares_response(ctx, shares, provider=ctx.data["provider"])
 
-    def _new_shares_response(self, made: NewShares, **facts: str) -> Response:
+    def _new_shares_response(self, ctx: ActionContext, made: NewShares, **facts: str) -> Response:
         self._event("rekey_shares_made", set_id=made.set_id, in_force=made.in_force, **facts)
         return Response(
             data={
                 "complete": True,
+                "nonce": ctx.data["nonce"],
                 "keys": list(made.texts),
                 "keys_base64": list(made.texts),
                 "pgp_fingerprints": list(made.fingerprints),
-                "backup": False,
+                "backup": made.backup,
                 "verification_required": bool(made.verification_nonce),
                 "verification_nonce": made.verification_nonce,
                 "t": made.threshold,
@@ -255,7 +277,17 @@ class KeyPaths:
         )
 
     async def _rekey_cancel(self, ctx: ActionContext) -> Response:
-        return rekey_response(await self._rekey.cancel())
+        return rekey_response(await self._rekey.cancel(ctx.data["nonce"], needs_nonce=await self._like_vault(ctx)))
+
+    async def _backup(self, ctx: ActionContext) -> Response:
+        backup = await self._rekey.backup()
+        if backup is None:
+            raise FailedPrecondition("no backed-up keys found: rekey with pgp_keys and backup=true to store them")
+        return backup_response(backup)
+
+    async def _delete_backup(self, ctx: ActionContext) -> Response:
+        await self._rekey.delete_backup()
+        return Response()
 
     async def _verification(self, ctx: ActionContext) -> Response:
         return verification_response(await self._rekey.status())
@@ -299,12 +331,15 @@ class KeyPaths:
         )
 
     async def _policy(self, ctx: ActionContext) -> Response:
-        policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
+        like_vault = await self._like_vault(ctx)
+        transaction = Transaction(self._consensus, self._seal.barrier)
+        policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
         fields = rotation_policy_fields(policy)
         return Response(
             data={
-                "interval": go_duration(policy.interval_s),
-                "max_operations": fields.pop("max_encryptions"),
+                "interval": 0 if like_vault and not policy.interval_s else go_duration(policy.interval_s),
+                "max_operations": policy.max_encryptions,
+                "effective_max_operations": fields.pop("max_encryptions"),
                 "enabled": True,
                 **fields,
             }
@@ -318,13 +353,19 @@ class KeyPaths:
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
         updates = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
         changes = {names.get(name, name): value for name, value in updates.items()}
+        like_vault = await self._like_vault(ctx)
+        if not ctx.request.lenient and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
+            raise InvalidArgument(f"max_operations must be at most {ENCRYPTIONS_PER_TERM_MAX}", field="max_operations")
         transaction = Transaction(self._consensus, self._seal.barrier)
-        policy = await key_policy.load(transaction)
+        policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
         await key_policy.store(transaction, msgspec.structs.replace(policy, **changes))
         outcome = await self._consensus.propose(transaction.batch(), timeout_s=reliable_commit.ATTEMPT_TIMEOUT_S)
         if not isinstance(outcome, Applied):
             raise Conflict("the rotation settings were changed concurrently: read them and retry")
         return await self._key_status(ctx)
+
+    async def _like_vault(self, ctx: ActionContext) -> bool:
+        return ctx.request.lenient and await is_vault_mode(Transaction(self._consensus, self._seal.barrier))
 
     # --- seal and leadership changes
 
@@ -343,6 +384,14 @@ class KeyPaths:
         """
         self._rekey.forget()
         self._root.forget()
+
+
+async def _no_recovery_keys(ctx: ActionContext) -> Response:
+    raise FailedPrecondition("no backed-up keys found: the key shares also serve for recovery, see sys/rekey/backup")
+
+
+async def _nothing_to_delete(ctx: ActionContext) -> Response:
+    return Response()
 
 
 def _may_be_active(response: Response) -> bool:

@@ -19,6 +19,8 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.server.member_status import MemberStatus
 from holdfast.server.sys import sys_mount
 
+_NEVER = "0001-01-01T00:00:00Z"
+
 
 class LeadershipPaths:
     """Serves the leadership and host paths.
@@ -41,6 +43,13 @@ class LeadershipPaths:
         self._consensus = consensus
         self._folder = folder
         self._runtime = runtime
+        self._elected = 0, _NEVER
+        """The last term in which this node became the leader, and when."""
+        consensus.on_role_change(self._role_changed)
+
+    def _role_changed(self, status: ConsensusStatus) -> None:
+        if status.role is Role.LEADER and status.term != self._elected[0]:
+            self._elected = status.term, rfc3339_of(self._runtime.wall_clock()) or _NEVER
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for the leader, HA status, step-down and host information paths."""
@@ -80,6 +89,7 @@ class LeadershipPaths:
             data={
                 "ha_enabled": True,
                 "is_self": status.role is Role.LEADER,
+                "active_time": self._elected[1] if status.role is Role.LEADER else _NEVER,
                 "leader_address": f"{self._api_scheme}://{leader.api_address}" if leader else "",
                 "leader_cluster_address": f"https://{leader.cluster_address}" if leader else "",
                 "performance_standby": False,

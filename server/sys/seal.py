@@ -37,6 +37,8 @@ OPERATOR_SEALED = "an operator sealed it"
 CONTACT_LOST_S = 1.0
 """Quorum contact counts as lost after this long. It is normally confirmed many times per second."""
 
+_WORKING = (Health.HEALTHY, Health.UNCHECKED)
+
 
 def next_step(
     status: SealStatus,
@@ -99,6 +101,16 @@ def _unseal(status: SealStatus, on_quorum_return: str) -> str:
     if on_quorum_return == "peers":
         return f"The node is requesting the key from an unsealed member. If it stays sealed: {by_hand}."
     return f"Unseal the node: {by_hand}."
+
+
+def _connection_to_leader(report: HealthReport, status: SealStatus) -> dict[str, Any]:
+    """Return the health fields that only an unsealed node other than the leader has."""
+    if status.sealed or report.leader_id == report.node_id:
+        return {}
+    return {
+        "ha_connection_healthy": bool(report.leader_id) and status.quorum_contact_age_s <= CONTACT_LOST_S,
+        "last_request_forwarding_heartbeat_ms": round(status.quorum_contact_age_s * 1000),
+    }
 
 
 _INIT = {
@@ -180,7 +192,13 @@ class SealPaths:
         unseal = act(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=public, on_leader=False)
         seal = act(self._do_seal, "Seal this node, which drops its keys from memory.", on_leader=False, alone=True)
         health = act(self._read_health, "Read this node's health.", guard=public, on_leader=False)
+        backends = act(self._backends, "Read the health of the seal providers.", guard=public, on_leader=False)
         return [
+            sys_mount(
+                "seal-backend-status",
+                "The health of this node's seal.",
+                PathSpec("", {read: backends}, "The key shares and auto-unseal providers that can unseal this node."),
+            ),
             sys_mount("init", "Initializes a new cluster.", PathSpec("", init, "The cluster's initialization.")),
             sys_mount(
                 "seal-status",
@@ -213,6 +231,16 @@ class SealPaths:
 
     async def _status(self, ctx: ActionContext) -> Response:
         return Response(data=self._status_fields())
+
+    async def _backends(self, ctx: ActionContext) -> Response:
+        health = [("shamir", True), *((one.name, one.health in _WORKING) for one in self._seal_providers())]
+        return Response(
+            data={
+                "healthy": all(healthy for _, healthy in health),
+                "backends": [{"name": name, "healthy": healthy} for name, healthy in health],
+                "fully_wrapped": True,  # providers wrap only the root key, when they are added
+            }
+        )
 
     async def _unseal(self, ctx: ActionContext) -> Response:
         share, members = ctx.data["key"], None
@@ -250,6 +278,9 @@ class SealPaths:
                 "state": report.state,
                 "node_id": report.node_id,
                 "server_time": rfc3339_of(now_s),
+                "echo_duration_ms": report.round_trip_ms,
+                "removed_from_cluster": self._part() == "removed",
+                **_connection_to_leader(report, status),
                 **({"drill": True} if report.drill else {}),
                 **({} if report.clock_skew_ms is None else {"clock_skew_ms": report.clock_skew_ms}),
             }
@@ -258,11 +289,10 @@ class SealPaths:
     def _status_fields(self) -> dict[str, Any]:
         status, part, phase = self._seal.status(), self._part(), self._import_phase() or Phase.NONE
         providers = self._seal_providers()
-        working = (Health.HEALTHY, Health.UNCHECKED)
         unhealthy = [
             (provider_status.name, provider_status.health.value)
             for provider_status in providers
-            if provider_status.health not in working
+            if provider_status.health not in _WORKING
         ]
         step = next_step(
             status,
@@ -284,6 +314,7 @@ class SealPaths:
             "migration": False,
             "recovery_seal": False,
             "storage_type": "raft",
+            "removed_from_cluster": part == "removed",
             "cluster_name": status.cluster_name,
             "cluster_id": status.cluster_id,
             "node_id": status.node_id,

@@ -83,4 +83,7 @@ class TokenCeremony:
         status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])
         if status.complete:
             self._generated()
-        return generate_root_response(status)
+        response = generate_root_response(status)
+        if ctx.request.lenient:  # Vault's last response still describes the attempt
+            return Response(data={**(response.data or {}), "started": True, "nonce": ctx.data["nonce"]})
+        return response

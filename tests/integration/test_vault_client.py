@@ -66,6 +66,8 @@ def test_one_node_is_active_and_load_balancers_can_see_it(clients) -> None:
         assert {health(client, standbyok="true").status_code for client in clients} == {200}
         assert {client.sys.read_leader_status()["leader_address"] for client in clients} <= {c.url for c in clients}
         assert sum(map(leads, clients)) == 1
+        healthy = [health(client, unknown="1").json().get("ha_connection_healthy") for client in clients]
+        assert (healthy.count(True), healthy.count(None)) == (2, 1)
 
     eventually_passes(seen, "one leads, and the others know of it")
 

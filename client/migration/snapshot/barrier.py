@@ -31,6 +31,7 @@ OUTSIDE_BARRIER = frozenset(
         "core/seal-config",
         "core/seal-gen-info",
         "core/unseal-keys-backup",
+        "sys/uiconfig_plaintext",
     }
 )
 """The records that the keyring does not encrypt. They describe the source's seal and nodes, and are not imported."""

@@ -8,6 +8,7 @@ from holdfast.client.migration.snapshot.layout import Mount, Table
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
 from holdfast.client.migration.snapshot.translators import (
     audit,
+    cluster_settings,
     cors,
     identity,
     internals,
@@ -65,6 +66,7 @@ STAGES: tuple[Translator, ...] = (
     translate_mount_tables,
     policies.translate,
     cors.translate,
+    cluster_settings.translate,
     translate_engines,
     identity.translate,
     lockouts.translate,

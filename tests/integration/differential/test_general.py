@@ -1,6 +1,7 @@
 """Behaviour that all paths share: the response envelope, errors and the conversion of values."""
 
 from support.differential import Servers
+from support.differential.session import Server
 
 ROLE = "auth/approle/role/web"
 
@@ -14,9 +15,17 @@ ACCEPTED = {
 REJECTED = {"token_no_default_policy": ["yes", 2, []], "token_ttl": ["soon", -1, True], "token_num_uses": ["x", 1.5]}
 
 
+def redirect_of(server: Server, path: str) -> tuple[int, str]:
+    response = server.http.post(f"{server.url}/v1/{path}", allow_redirects=False, timeout=120)
+    return response.status_code, response.headers["Location"]
+
+
 def test_general(servers: Servers) -> None:
     with servers.compare("general") as api:
         api.get("absent/path", error="no handler for route")
+        api.get("sys/health")
+        for path in ("secret/data//app?version=1", "/sys/health", "secret/metadata/a//"):
+            assert len({redirect_of(server, path) for server in servers.all}) == 1
         api.get("sys/mounts", token="", error="permission denied")
         api.get("sys/mounts", token="wrong", error="permission denied")
         api.reject("sys/policies/acl/empty", policy="")

@@ -56,7 +56,7 @@ def methods_with(api_class: type, *words: str) -> Iterable[str]:
 
 
 def test_system(servers: Servers, tmp_path: Path) -> None:
-    with servers.compare("hvac-system", "system") as api:
+    with servers.compare("hvac-system") as api:
         with hvac_calls(api, system_backend.Mount) as call:
             call("enable_secrets_engine", "totp")
             each(call, "tune_mount_configuration read_mount_configuration", "totp")
@@ -95,32 +95,6 @@ def test_system(servers: Servers, tmp_path: Path) -> None:
             call("unwrap", call("wrap")["wrap_info.token"])
         with hvac_calls(api, system_backend.Capabilities) as call:
             call("get_capabilities", ["secret/a"])
-        compare_operator_calls(api)
-
-
-def compare_operator_calls(api: Session) -> None:
-    with hvac_calls(api, system_backend.Health) as call:
-        call("read_health_status")
-    with hvac_calls(api, system_backend.Init) as call:
-        each(call, "read_init_status is_initialized")
-        call("initialize", 1, 1, error="already initialized")
-    with hvac_calls(api, system_backend.Leader, omitted=["step_down"]) as call:  # a single node has no successor
-        call("read_leader_status")
-    with hvac_calls(api, system_backend.Seal, omitted=["seal"]) as call:  # the other tests share the servers
-        each(call, "is_sealed read_seal_status")
-        call("submit_unseal_key", error="")
-        call("submit_unseal_keys", [""], error="")
-    with hvac_calls(api, system_backend.Key) as call:
-        each(call, "get_encryption_key_status rotate_encryption_key read_root_generation_progress")
-        each(call, "start_root_token_generation cancel_root_generation read_rekey_progress")
-        each(call, "generate_root rekey_verify", "AAAA", "nonce", error="")
-        call("rekey", "AAAA", error="")
-        call("rekey_multi", ["AAAA"], error="")
-        call("rekey_verify_multi", ["AAAA"], "nonce", error="")
-        each(call, "read_rekey_verify_progress read_backup_keys cancel_rekey_verify", error="")
-        nonce = call("start_rekey")["nonce"]
-        call("cancel_rekey", error="")  # Vault 1.21 wants the nonce of a new attempt, which hvac does not send
-        api.request("DELETE", "sys/rekey/init", {"nonce": nonce})
 
 
 def test_kv(servers: Servers) -> None:

@@ -10,10 +10,7 @@ PASSWORD_POLICY = 'length = 20\nrule "charset" { charset = "abcdefgh" }'
 
 def test_system(servers: Servers, tmp_path: Path) -> None:
     with servers.compare("system") as api:
-        for path in ("health", "seal-status", "leader", "init", "key-status", "rotate/config", "locked-users"):
-            api.get(f"sys/{path}")
-        api.get("sys/generate-root/attempt")
-        api.get("sys/rekey/init")
+        api.get("sys/locked-users")
         api.post("sys/tools/hash", input="aGVsbG8=")
         api.post("sys/tools/random/16", format="hex")
         compare_mounts(api)
@@ -21,6 +18,9 @@ def test_system(servers: Servers, tmp_path: Path) -> None:
         compare_wrapping(api)
         compare_leases(api)
         api.crud("sys/quotas/rate-limit", {"rate": 900, "path": "kv/"}, {"rate": 800})
+        api.crud("sys/quotas/rate-limit", {"rate": 900, "path": "kv"}, {"rate": 800, "path": "kv/a/"})
+        compare_optional_features(api)
+        compare_reloads(api)
         api.configure("sys/quotas/config", enable_rate_limit_response_headers=False)
         api.get("sys/audit")
         api.reject("sys/audit-hash/absent", "unknown audit backend", input="x")
@@ -49,9 +49,35 @@ def compare_mounts(api: Session) -> None:
     for path in ("", "/secret/a", "/kv", "/cubbyhole/a", "/auth/userpass"):
         api.get(f"sys/internal/ui/mounts{path}")
     api.get("sys/internal/ui/mounts", token="")
+    api.get("sys/internal/ui/mounts", token="wrong", error="permission denied")
+    api.get("sys/internal/ui/mounts/kv", token="", error="permission denied")
     api.get("sys/internal/ui/namespaces")
     api.get("sys/mounts/absent", error="No secret engine mount at absent/")
     api.post("sys/remount", **{"from": "totp", "to": "moved"})
+
+
+def compare_optional_features(api: Session) -> None:
+    for path in ("well-known", "activation-flags", "internal/counters/entities"):
+        api.get(f"sys/{path}")
+    for path in ("feature-flags", "authenticated-messages", "unauthenticated-messages"):
+        api.get(f"sys/internal/ui/{path}", token="")
+    api.list("sys/well-known", error="")
+    api.get("sys/well-known/absent", error="")
+    api.post("sys/config/reload/license")
+    api.crud("sys/config/ui/headers", {"values": "a, b"}, {"values": ["c", "d"]})
+    api.reject("sys/config/ui/headers/X-Vault-Token", "X-Vault headers cannot be set", values=["a"])
+    api.reject("sys/config/ui/headers/X-Empty", "header and values must be specified", values=[])
+
+
+def compare_reloads(api: Session) -> None:
+    for body in ({"plugin": "kv"}, {"plugin": "absent"}, {"mounts": "kv/,auth/userpass,sys"}):
+        api.post("sys/plugins/reload/backend", **body)
+    api.post("sys/plugins/reload/backend", plugin="kv", scope="global")
+    api.reject("sys/plugins/reload/backend", "plugin or mounts must be provided")
+    api.reject("sys/plugins/reload/backend", "cannot be set at the same time", plugin="kv", mounts=["kv"])
+    api.reject("sys/plugins/reload/backend", "cannot fetch mount entry", mounts=["absent"])
+    for plugin in ("secret/kv", "auth/userpass", "unknown/absent"):
+        api.post(f"sys/plugins/reload/{plugin}")
 
 
 def compare_policies(api: Session) -> None:

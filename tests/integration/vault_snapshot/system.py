@@ -28,7 +28,7 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     lockout = {"lockout_threshold": "3", "lockout_duration": "20m", "lockout_counter_reset_duration": "5m"}
     vault.write("sys/auth/system-users/tune", user_lockout_config=lockout)
     vault.write("sys/auth/system-approle", type="approle")
-    vault.write("auth/system-approle/role/slow")
+    vault.write("auth/system-approle/role/slow", role_id="slow")
     vault.write("sys/auth/system-locked", type="approle")
     vault.write("sys/auth/system-locked/tune", user_lockout_config={"lockout_duration": "24h"})
     vault.write("auth/system-locked/role/web", role_id=LOCKED_ROLE["role_id"])
@@ -40,9 +40,13 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     for name, policy in {**POLICIES, "default": default}.items():
         vault.write(f"sys/policies/acl/{name}", policy=policy)
     vault.write("sys/policies/password/system", policy=PASSWORD_POLICY)
-    vault.write("sys/quotas/config", enable_rate_limit_response_headers=True)
+    exempt = {"rate_limit_exempt_paths": ["system-kv/a"], "absolute_rate_limit_exempt_paths": ["system-kv/slow/free"]}
+    vault.write("sys/quotas/config", enable_rate_limit_response_headers=True, **exempt)
+    vault.write("sys/storage/raft/autopilot/configuration", min_quorum=3, server_stabilization_time="90s")
+    vault.write("sys/config/ui/headers/X-Environment", values=["a, b", "c"])
+    vault.write("sys/activation-flags/force-identity-deduplication/activate")
     vault.write("sys/quotas/rate-limit/system-path", path="system-kv/slow", rate=2, interval="1h", block_interval="1m")
-    vault.write("sys/quotas/rate-limit/system-role", path="auth/system-approle", role="slow", rate=7)
+    vault.write("sys/quotas/rate-limit/system-role", path="auth/system-approle", role="slow", rate=2, interval="1h")
     vault.write("sys/quotas/rate-limit/system-mount", path="auth/system-approle", rate=5)
     log = vault.directory / "audit.log"
     options = {"path": str(log), "hmac_accessor": "false", "format": "json", "log_raw": "false"}
@@ -110,11 +114,27 @@ class TestSystem:
         responses = [cluster.request("GET", "system-kv/slow") for _ in range(3)]
         assert [response.status_code for response in responses] == [404, 404, 429]
         assert "Retry-After" in responses[-1].headers
+        assert cluster.request("GET", "system-kv/slow/free").status_code == 404
 
-    def test_an_approle_role_quota_limits_all_logins_at_the_lowest_rate(self, cluster: Api, imported: Any) -> None:
-        quota = cluster.read("sys/quotas/rate-limit/system-role")
-        assert (quota["path"], quota["role"], quota["rate"]) == ("auth/system-approle/login", "", 5)
-        assert imported.findings("system-role")
+    def test_an_approle_role_quota_limits_only_that_role(self, cluster: Api) -> None:
+        def log_in(role_id: str) -> int:
+            body = {"role_id": role_id, "secret_id": "wrong", "role": "other"}
+            return cluster.request("POST", "auth/system-approle/login", body).status_code
+
+        assert [log_in(role_id) for role_id in ("slow", "slow", "slow", "other")] == [400, 400, 429, 400]
+
+    def test_settings_read_back_as_in_vault(self, cluster: Api, vault: RaftVault) -> None:
+        for path in (
+            "quotas/config",
+            "quotas/rate-limit/system-role",
+            "quotas/rate-limit/system-mount",
+            "quotas/rate-limit/system-path",
+            "storage/raft/autopilot/configuration",
+            "config/ui/headers/X-Environment?multivalue=true",
+            "activation-flags",
+        ):
+            before, after = (api.read(f"sys/{path}") for api in (vault, cluster))
+            assert {name: after.get(name) for name in before} == before
 
     def test_the_audit_log_has_the_same_hashes_and_shows_the_import(
         self, cluster: Api, vault: RaftVault, held: dict[str, Any]

@@ -18,7 +18,9 @@ _NO_ROUTE = re.compile("unsupported path|no handler for route")
 _TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
 _UNIX_TIME_MIN = 1_700_000_000
 _COUNTDOWN = re.compile(r"(.+\.)?(ttl|lease_duration|expires_in)")
-_MEASUREMENT = re.compile(r"(.+\.)?(encryptions|clock_skew_ms|echo_duration_ms|replication_primary_canary_age_ms)")
+_MEASUREMENT = re.compile(
+    r"(.+\.)?(encryptions|clock_skew_ms|echo_duration_ms|replication_primary_canary_age_ms|raft_\w+_index)"
+)
 """Values that a server measures. Any two servers can agree on one by chance, so only its type is compared."""
 
 
@@ -49,7 +51,9 @@ def compare_responses(holdfast: Response, vault: Response, control: Response, ph
         ]
     if vault.status >= 400 and (not isinstance(vault.body, dict) or "errors" in vault.body):
         return [] if phrase in message_of(holdfast) else [Difference("error", f"{holdfast.body} lacks {phrase!r}")]
-    return list(dict.fromkeys(_compare(holdfast.body, _comparable(vault.body), control.body, "")))
+    has_envelope = isinstance(vault.body, dict) and "request_id" in vault.body  # some paths in sys/ have none
+    ours = _comparable(holdfast.body) if has_envelope else holdfast.body
+    return list(dict.fromkeys(_compare(ours, _comparable(vault.body), control.body, "")))
 
 
 def message_of(response: Response) -> str:

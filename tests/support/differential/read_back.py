@@ -44,6 +44,7 @@ _ACTIONS = (
     "auth/token/lookup*",
     "identity/oidc/*/authorize",
     "sys/init",
+    "sys/internal/specs/openapi",
     "sys/generate-root/*",
     "sys/rekey/*",
     "sys/wrapping/*",

@@ -62,7 +62,7 @@ def start_servers() -> Iterator[Servers]:
     """Start the three servers on loopback."""
     with contextlib.ExitStack() as stack:
         vaults = [stack.enter_context(vault_server()) for _ in range(2)]
-        holdfast = stack.enter_context(running_cluster(1, _prepare))
+        holdfast = stack.enter_context(running_cluster(1, prepare_cluster))
         http = stack.enter_context(requests.Session())
         http.trust_env, http.verify = False, str(holdfast.cluster.ca_file)
         ours = Server(f"https://{holdfast.cluster.nodes[0].api_address}", holdfast.token, http)
@@ -76,7 +76,8 @@ def _with_new_root_token(server: Server) -> Server:
     return Server(server.url, auth["client_token"], server.http)
 
 
-def _prepare(cluster: LocalCluster) -> None:
+def prepare_cluster(cluster: LocalCluster) -> None:
+    """Configure a cluster for the comparison."""
     patient(cluster.nodes)
     configure(cluster.nodes[0], vault_mode=True)
 

@@ -3,16 +3,19 @@
 from typing import Any
 
 import pytest
+from support.client_certificates import Authority
 from support.core_node import CoreNode, Recording
 from support.local_consensus import LocalConsensus
 
+from holdfast.auth.cert import CertMethod
+from holdfast.auth.jwt import JwtMethod
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces
 from holdfast.core.quotas.limiter import RateLimiter, client_of
-from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound, Overloaded, Unauthenticated
+from holdfast.proto.errors import AlreadyExists, HoldfastError, InvalidArgument, NotFound, Overloaded, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
 
@@ -144,9 +147,9 @@ async def test_a_namespace_s_limit_slows_only_its_own_reads_and_holds_for_cached
     assert await node.let_in("kv/data/a", 3, namespace="free") == 3
     counted, admit = [], RateLimiter.admit
 
-    async def counting(self, request, txn):
+    async def counting(self, request, txn, **more):
         counted.append(request.namespace)
-        return await admit(self, request, txn)
+        return await admit(self, request, txn, **more)
 
     monkeypatch.setattr(RateLimiter, "admit", counting)
     for _ in range(5):
@@ -200,6 +203,8 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
         "interval": 10,
         "block_interval": 7,
         "group_by": "none",
+        "inheritable": False,
+        "secondary_rate": 0,
     }
     assert await node.ask("list", "sys/quotas/rate-limit") == {"keys": ["q"]}
     with pytest.raises(AlreadyExists):
@@ -242,3 +247,43 @@ def test_a_client_is_an_ipv4_address_or_a_network_of_ipv6() -> None:
     assert client_of("10.0.0.1:99") == client_of("10.0.0.1:98") == client_of("[::ffff:10.0.0.1]:97") == "10.0.0.1"
     assert client_of("[2001:db8::1]:1") == client_of("[2001:db8::2:3]:1") != client_of("[2001:db8:0:1::1]:1")
     assert client_of("unix:/tmp/x") == ""
+
+
+async def test_absolute_exempt_path_is_exempt_from_the_quotas_of_its_namespace() -> None:
+    node = await Limited().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 2}, namespace="team")
+    exempt = {"absolute_rate_limit_exempt_paths": ["team/cubbyhole/a"]}
+    await node.ask("update", "sys/quotas/config", exempt)
+    assert [await node.let_in(f"cubbyhole/{name}", namespace="team") for name in "ab"] == [20, 2]
+    with pytest.raises(InvalidArgument, match="only in the root namespace"):
+        await node.ask("update", "sys/quotas/config", exempt, namespace="team")
+
+
+async def test_role_quota_finds_the_role_that_a_login_does_not_name() -> None:
+    node = await Limited(methods=[CertMethod(), JwtMethod()]).bootstrap()
+    authority, other = Authority(), Authority()
+    for method in ("approle", "cert", "jwt"):
+        await node.ask("update", f"sys/auth/{method}")
+        await node.limit(method, path=f"auth/{method}", role="slow", rate=1)
+    await node.ask("update", "auth/approle/role/slow", {"role_id": "12345"})
+    await node.ask("update", "auth/cert/certs/slow", {"certificate": authority.pem})
+    await node.ask("update", "auth/jwt/config", {"jwt_validation_pubkeys": [other.pem], "default_role": "slow"})
+
+    async def is_limited(method: str, data: dict[str, Any], **more: Any) -> bool:
+        for _ in range(2):
+            try:
+                await node.ask("update", f"auth/{method}/login", data, token="", **more)
+            except Overloaded:
+                return True
+            except HoldfastError:
+                continue
+        return False
+
+    assert await is_limited("approle", {"role_id": 12345, "role": "other"}, lenient=True)
+    assert not await is_limited("approle", {"role_id": "other"})
+    assert await is_limited("cert", {}, certificates=(authority.issue("web").pem,))
+    assert not await is_limited("cert", {}, certificates=(other.issue("web").pem,))
+    assert not await is_limited("cert", {})
+    assert await is_limited("jwt", {"jwt": "a"})
+    assert not await is_limited("jwt", {"jwt": "a", "role": "other"})

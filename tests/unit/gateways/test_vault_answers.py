@@ -10,7 +10,7 @@ from holdfast.core.pipeline.write_path import REFUSED_BY
 from holdfast.core.request import Operation, RawBody, Response
 from holdfast.gateways.vault.differences import explain_unsupported
 from holdfast.gateways.vault.errors import error_response
-from holdfast.gateways.vault.health import health_response, split_query
+from holdfast.gateways.vault.health import health_response
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, build_response
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -75,7 +75,9 @@ def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
     assert answer(Response(data={"version": "mine"}))[1]["data"] == {"version": "mine"}
 
 
-@pytest.mark.parametrize("path", ["sys/raw", "sys/raw/core/keyring", "sys/config/ui", "sys/mfa/method/totp/x"])
+@pytest.mark.parametrize(
+    "path", ["sys/raw", "sys/raw/core/keyring", "sys/config/ui/custom-messages", "sys/mfa/method/totp/x"]
+)
 def test_what_vault_has_and_holdfast_lacks_is_explained(path) -> None:
     assert explain_unsupported(path).startswith("this path is not supported: ")
     assert not explain_unsupported("sys/rawer")
@@ -187,12 +189,11 @@ def test_a_change_of_what_is_not_there_says_what_is_missing() -> None:
         ("uninitialized", {}, 501),
         ("uninitialized", {"uninitcode": "200"}, 200),
         ("no_leader", {"standbyok": "true"}, 503),
+        ("no_leader", {"haunhealthycode": "474"}, 474),
     ],
 )
 def test_health_says_the_state_by_the_status_that_was_asked_for(state, query, status) -> None:
-    codes, others = split_query({**query, "other": "1"})
-    assert others == {"other": "1"}
-    assert health_response({"state": state}, codes)[0] == status
+    assert health_response({"state": state}, {**query, "other": "1"})[0] == status
 
 
 def test_a_health_status_must_be_one() -> None:

@@ -10,9 +10,10 @@ from support.gateway import Meter, answered, told
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.json_codec import loads, parse_object
-from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
+from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.interceptor import Intake, Interceptor
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import NotFound, ShareRejected
@@ -81,7 +82,7 @@ async def test_who_forgets_that_a_mount_has_versions_is_reported() -> None:
         if request.path.startswith("sys/internal/ui/mounts/"):
             version = "2" if "/secret/" in request.path else "1"
             return Response(data={"options": {"version": version}})
-        raise NotFound("nothing", details=NO_ROUTE)
+        raise NotFound(NOT_IN_MOUNT, details=NO_ROUTE)
 
     status, body = await told(handle, "PUT", "secret/foo", b'{"a": 1}')
     assert (status, "vault kv put" in body["warnings"][0]) == (404, True)
@@ -155,3 +156,44 @@ async def test_a_redirect_never_moves_a_client_from_tls_to_plain_http(
     await VaultGateway(interceptor, handle, unused, lambda: leader)(scope | {"scheme": scheme}, receive, send)
     expected = (307, f"{leader}/v1/a".encode()) if redirected else (204, None)
     assert (sent[0]["status"], dict(sent[0]["headers"]).get(b"location")) == expected
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "statuses"),
+    [
+        ("PUT", "sys/rotate", (200, 204)),
+        ("PUT", "team/sys/leases/revoke-prefix/database", (200, 204)),
+        ("GET", "sys/rotate/config", (200, 200)),
+        ("GET", "sys/rekey/verify", (200, 400)),
+        ("GET", "secret/data//app", (200, 307)),
+        ("GET", "secret/data/./app", (200, 307)),
+        ("GET", "secret/data/..app", (200, 200)),
+        ("GET", "../ui", (200, 200)),
+    ],
+)
+async def test_vault_mode_changes_statuses(method: str, path: str, statuses: tuple[int, int]) -> None:
+    async def handle(request: Request) -> Response:
+        return Response(data={"rekey": {"started": False}})
+
+    async def status(*, vault_mode: bool) -> int:
+        async def receive() -> Event:
+            return {"type": "http.request", "body": b"", "more_body": False}
+
+        async def send(event: Event) -> None:
+            sent.append(event)
+
+        unused: Any = None
+        sent, interceptor = list[Event](), Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
+        scope = {
+            "method": method,
+            "raw_path": f"/v1/{path}".encode(),
+            "query_string": b"",
+            "headers": [],
+            "extensions": {},
+        }
+        previous = VAULT_MODE.set(vault_mode)
+        await VaultGateway(interceptor, handle, unused, lambda: "")(scope, receive, send)
+        VAULT_MODE.reset(previous)
+        return int(sent[0]["status"])
+
+    assert (await status(vault_mode=False), await status(vault_mode=True)) == statuses

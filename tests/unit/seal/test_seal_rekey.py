@@ -381,3 +381,31 @@ async def test_cancelling_a_new_root_generation_needs_a_token_if_insecure_settin
         monkeypatch.setattr(generate_root, "PROTECTED_S", 0)
         await ceremony.init(otp="", recipients=None)
         assert not (await ceremony.cancel(anonymous=True)).nonce
+
+
+async def test_backup_holds_the_shares_only_while_they_are_valid() -> None:
+    async with rekeying() as (_, _, shares, ceremony):
+        identity = pyrage.x25519.Identity.generate()
+        recipients = validate_recipients("age", [str(identity.to_public())], 1)
+        await ceremony.init(shares=1, threshold=1, verify=True, recipients=recipients, backup=True)
+        made = await give_all(ceremony, shares)
+        assert await ceremony.backup() is None
+        share = pyrage.decrypt(made.texts[0].encode(), [identity]).decode()
+        await ceremony.verify(made.verification_nonce, share)
+        backup = await ceremony.backup()
+        assert backup is not None
+        assert backup.texts == made.texts
+        status = await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
+        await ceremony.submit_share(status.nonce, share)
+        assert await ceremony.backup() is None
+
+
+async def test_protected_rekey_needs_its_nonce_for_ten_minutes() -> None:
+    async with open_node() as (consensus, manager, _):
+        now_s = 1_800_000_000.0
+        ceremony = Rekey(consensus, manager, runtime=Runtime(wall_clock=lambda: now_s))
+        await ceremony.init(shares=1, threshold=1, verify=False, recipients=None, protected=True)
+        with pytest.raises(InvalidArgument, match="nonce"):
+            await ceremony.cancel(needs_nonce=True)
+        now_s += 600
+        assert not (await ceremony.cancel(needs_nonce=True)).nonce

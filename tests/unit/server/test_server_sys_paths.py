@@ -27,7 +27,8 @@ PATHS = {
     "sys/loggers": ["", "{name}"],
     "sys/metrics": [""],
     "sys/monitor": [""],
-    "sys/rekey": ["init", "update", "verify", "recover"],
+    "sys/rekey": ["init", "update", "verify", "recover", "backup", "recovery-key-backup"],
+    "sys/seal-backend-status": [""],
     "sys/rotate": [
         "", "config", "keyring", "keyring/config", "root/init", "root/update", "root/verify",
     ],

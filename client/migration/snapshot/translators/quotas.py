@@ -6,16 +6,13 @@ not apply rate limits until the import is complete.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.layout import Mount
 from holdfast.client.migration.snapshot.scope import Scope, Step
-
-_ROLE_NOT_IN_REQUEST = ("approle", "cert")
-"""The auth methods whose logins do not name their role, so that Holdfast cannot apply a quota to one role."""
 
 Quota = dict[str, Any]
 
@@ -26,10 +23,9 @@ def translate(scope: Scope) -> Iterator[Step]:
     records.ignore("default_rate_limit_exempt_paths_toggle")
     if (stored := records.optional_json("config")) is not None:
         config = Fields(stored).copy("enable_rate_limit_audit_logging", "enable_rate_limit_response_headers")
-        exempt = [*config.take("rate_limit_exempt_paths", ()), *config.take("absolute_rate_limit_exempt_paths", ())]
+        config.convert(_to_paths, "rate_limit_exempt_paths", "absolute_rate_limit_exempt_paths")
         with scope.translating("quota configuration", ""):
-            data = {**config.finish(), "rate_limit_exempt_paths": [path.lstrip("/") for path in exempt]}
-            yield scope.step("quota configuration", "", "sys/quotas/config", data, counted=False)
+            yield scope.step("quota configuration", "", "sys/quotas/config", config.finish(), counted=False)
     for quota_type in ("rate-limit", "lease-count"):
         kind = f"{quota_type} quota"
         stored_quotas = {name: records.json(f"{quota_type}/{name}") for name in records.names(f"{quota_type}/")}
@@ -37,8 +33,6 @@ def translate(scope: Scope) -> Iterator[Step]:
         for name, stored in stored_quotas.items():
             with scope.translating(kind, name, restriction=True):
                 quotas[name] = _to_parameters(stored)
-        if quota_type == "rate-limit":
-            quotas = _widen_role_quotas(scope, kind, quotas, stored_quotas)
         for name, quota in quotas.items():
             yield scope.step(kind, name, f"sys/quotas/{quota_type}/{name}", quota, restriction=True)
         for name, stored in stored_quotas.items():
@@ -46,33 +40,16 @@ def translate(scope: Scope) -> Iterator[Step]:
                 _withhold_mount(scope, name, stored)
 
 
+def _to_paths(stored: Sequence[str] | None) -> list[str]:
+    return [path.lstrip("/") for path in stored or ()]
+
+
 def _to_parameters(stored: Mapping[str, Any]) -> Quota:
     fields = Fields(stored).copy("rate", "max_leases").copy_if_set("role", "group_by")
-    fields.seconds("interval", "block_interval").ignore("id", "type", "name", "inheritable", "counter")
+    fields.seconds("interval", "block_interval").ignore("id", "type", "name", "counter")
+    (fields.copy if "rate" in stored else fields.ignore)("inheritable")
     path = _namespace_path(stored) + fields.take("mount_path", "") + fields.take("path_suffix", "")
     return {**fields.ignore("namespace_path").finish(), "path": path}
-
-
-def _widen_role_quotas(
-    scope: Scope, kind: str, quotas: Mapping[str, Quota], stored_quotas: Mapping[str, Any]
-) -> dict[str, Quota]:
-    """Replace the role quotas that Holdfast cannot match with one quota on all logins of their mount.
-
-    That quota has the lowest rate of all quotas that applied to any of those logins, so no client gets a higher limit.
-    """
-    widened = dict(quotas)
-    for name, quota in quotas.items():
-        _, mount = _find_mount(scope, stored_quotas[name])
-        if not quota.get("role") or mount is None or mount.type not in _ROLE_NOT_IN_REQUEST:
-            continue
-        login = f"{quota['path']}login"
-        covering = [other for other in quotas.values() if login.startswith(other["path"].removesuffix("*"))]
-        strictest = min(covering, key=lambda other: float(other["rate"]) / (other.get("interval") or 1))
-        del widened[name]
-        holder = next((other for other in widened if widened[other]["path"] == login), name)
-        widened[holder] = {**strictest, "path": login, "role": ""}
-        scope.note(kind, name, f"Holdfast cannot limit one {mount.type} role, so {holder} limits all logins at {login}")
-    return widened
 
 
 def _withhold_mount(scope: Scope, name: str, stored: Mapping[str, Any]) -> None:

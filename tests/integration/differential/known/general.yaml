@@ -6,7 +6,7 @@
   fields: [error status for 500]
   difference: A request that Vault fails with status 500 gets a more specific error status, such as 400, 404 or 503.
   reason: The server has not failed, and clients retry a 500.
-- requests: [GET sys/*]
-  fields: ["*running_plugin_version"]
-  difference: The version of a built-in plug-in is Holdfast's version.
-  reason: The plug-ins are Holdfast's own.
+- requests: ["* sys/*"]
+  fields: ["*running_plugin_version", version]
+  difference: The versions of the server and of its built-in plug-ins contain Holdfast's version.
+  reason: "Security: operators and vulnerability scanners must be able to tell which program and release is running."

@@ -1,0 +1,39 @@
+"""Imports the settings of the whole cluster: autopilot, the web UI's headers and the activation flags."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.scope import Scope, Step
+
+_AUTOPILOT_DURATIONS = "last_contact_threshold", "dead_server_last_contact_threshold", "server_stabilization_time"
+
+
+def translate(scope: Scope) -> Iterator[Step]:
+    """Yield a step for each setting that the source has stored."""
+    yield from _translate_autopilot(scope)
+    with scope.translating("UI header", ""):
+        for name, values in ((scope.records.optional_json("sys/uiconfig") or {}).get("headers") or {}).items():
+            yield scope.step("UI header", name, f"sys/config/ui/headers/{name}", {"values": values})
+    with scope.translating("activation flag", ""):
+        for name, is_active in (scope.records.optional_json("sys/activation-flags") or {}).items():
+            if is_active:
+                yield scope.step("activation flag", name, f"sys/activation-flags/{name}/activate", {})
+
+
+def _translate_autopilot(scope: Scope) -> Iterator[Step]:
+    """Vault stores only what was written; zero means the default, which is Holdfast's too."""
+    kind = "autopilot configuration"
+    with scope.translating(kind, ""):
+        stored = Fields(scope.records.optional_json("core/raft/autopilot/configuration") or {})
+        data = stored.copy_if_set("cleanup_dead_servers", "min_quorum", "max_trailing_logs").parameters
+        data |= {
+            name: _to_duration(value) for name in _AUTOPILOT_DURATIONS if (value := stored.take(name)) and value != "0s"
+        }
+        if data:
+            yield scope.step(kind, "", "sys/storage/raft/autopilot/configuration", data)
+
+
+def _to_duration(stored: int | str) -> str:
+    return stored if isinstance(stored, str) else f"{stored}ns"

@@ -1,0 +1,82 @@
+"""sys/: the status of a node, key shares and autopilot, on servers that are deployed alike."""
+
+import base64
+from collections.abc import Sequence
+
+import pysequoia
+import pytest
+from hvac.api import system_backend
+from support.differential import Session
+from support.differential.hvac_calls import hvac_calls
+from support.differential.raft_servers import start_raft_servers
+
+pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
+
+
+@pytest.mark.slow
+def test_operations() -> None:
+    with start_raft_servers() as (servers, keys), servers.compare("operations") as api:
+        shares = [api.placeholder([own[index] for own in keys]) for index in range(2)]
+        for path in ("health", "seal-status", "seal-backend-status", "leader", "init", "key-status"):
+            api.get(f"sys/{path}")
+        api.get("sys/health?standbyok=true&drsecondaryok=true&unknown=1")
+        api.get("sys/storage/raft/autopilot/configuration")
+        api.configure("sys/storage/raft/autopilot/configuration", min_quorum=3, last_contact_threshold="90s")
+        compare_operator_calls(api)
+        compare_root_generation(api, shares)
+        compare_rekey_backup(api, shares)
+
+
+def compare_root_generation(api: Session, shares: Sequence[str]) -> None:
+    api.get("sys/generate-root", error="")
+    attempt = api.post("sys/generate-root/attempt")
+    for share in shares:
+        done = api.post("sys/generate-root/update", key=share, nonce=attempt["nonce"])
+    body = {"encoded_token": done["encoded_token"], "otp": attempt["otp"]}
+    token = api.request("POST", "sys/decode-token", body, token="")["data.token"]
+    api.get("sys/key-status", token=token)
+
+
+def compare_rekey_backup(api: Session, shares: Sequence[str]) -> None:
+    certificate = pysequoia.Cert.generate("Holder <holder@example.test>")
+    key = base64.b64encode(bytes(certificate)).decode()
+    api.reject("sys/rekey/init", "without providing PGP keys", secret_shares=1, secret_threshold=1, backup=True)
+    nonce = api.post("sys/rekey/init", secret_shares=1, secret_threshold=1, pgp_keys=[key], backup=True)["nonce"]
+    for share in shares:
+        done = api.post("sys/rekey/update", key=share, nonce=nonce)
+    backup = api.get("sys/rekey/backup").values(f"data.keys_base64.{certificate.fingerprint}")
+    assert backup == done.values("keys_base64")
+    for path in ("sys/rekey/backup", "sys/rekey/recovery-key-backup"):
+        api.delete(path)
+        api.get(path, error="no backed-up keys found")
+
+
+def compare_operator_calls(api: Session) -> None:
+    with hvac_calls(api, system_backend.Health) as call:
+        call("read_health_status")
+    with hvac_calls(api, system_backend.Init) as call:
+        for method in ("read_init_status", "is_initialized"):
+            call(method)
+        call("initialize", 1, 1, error="already initialized")
+    with hvac_calls(api, system_backend.Leader, omitted=["step_down"]) as call:  # a single node has no successor
+        call("read_leader_status")
+    with hvac_calls(api, system_backend.Seal, omitted=["seal"]) as call:
+        for method in ("is_sealed", "read_seal_status"):
+            call(method)
+        call("submit_unseal_key", error="")
+        call("submit_unseal_keys", [""], error="")
+    with hvac_calls(api, system_backend.Key) as call:
+        for method in ("get_encryption_key_status", "rotate_encryption_key", "read_root_generation_progress"):
+            call(method)
+        for method in ("start_root_token_generation", "cancel_root_generation", "read_rekey_progress"):
+            call(method)
+        for method in ("generate_root", "rekey_verify"):
+            call(method, "AAAA", "nonce", error="")
+        call("rekey", "AAAA", error="")
+        call("rekey_multi", ["AAAA"], error="")
+        call("rekey_verify_multi", ["AAAA"], "nonce", error="")
+        for method in ("read_rekey_verify_progress", "read_backup_keys", "cancel_rekey_verify"):
+            call(method, error="")
+        nonce = call("start_rekey")["nonce"]
+        call("cancel_rekey", error="")  # Vault 1.21 wants the nonce of a new attempt, which hvac does not send
+        api.request("DELETE", "sys/rekey/init", {"nonce": nonce})
