@@ -87,6 +87,13 @@ async def test_a_term_is_replaced_before_it_has_encrypted_too_much() -> None:
         assert await usage.reserved(Transaction(consensus, barrier), 2) == BLOCK + SLACK
 
 
+async def test_a_higher_limit_does_not_delay_rotation() -> None:
+    async with open_node() as (consensus, manager, _):
+        keeper = keeper_of(consensus, manager, Clock())
+        policy = KeyPolicy(max_encryptions=key_policy.VAULT_ENCRYPTIONS_MAX)
+        assert [keeper._due(policy, reserved) for reserved in (2**30, 2**31)] == ["", "count"]
+
+
 async def test_the_count_survives_leaders_and_is_only_ever_too_high() -> None:
     async with open_node() as (consensus, manager, _):
         used = 0
@@ -273,7 +280,7 @@ async def test_a_node_that_does_not_lead_or_is_sealed_does_nothing(role: Role) -
     ("change", "field"),
     [
         ({"interval_s": 5}, "interval"),
-        ({"max_encryptions": 2**31 + 1}, "max_encryptions"),
+        ({"max_encryptions": key_policy.VAULT_ENCRYPTIONS_MAX + 1}, "max_encryptions"),
         ({"max_encryptions": 5}, "max_encryptions"),
         ({"rate": 0}, "rate"),
         ({"keep_terms": 0}, "keep_terms"),
